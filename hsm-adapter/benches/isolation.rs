@@ -94,13 +94,15 @@ fn main() {
         }
         for (at, hsm) in [(1, &thread as &dyn VaultHsm), (2, &process)] {
             let cards = || (0..CARDS).map(|_| SecretBytes::new(vec![7; CARD_BYTES])).collect();
-            (0..MESSAGES).for_each(|_| fingerprint_times[at].push(time(|| wait(hsm.fingerprints(INDEX, cards())).unwrap())));
+            (0..MESSAGES)
+                .for_each(|_| fingerprint_times[at].push(time(|| wait(hsm.fingerprints(INDEX, cards())).unwrap())));
         }
     }
     println!("{} calls of each, {} of the last, one caller; microseconds", ROUNDS * CALLS, ROUNDS * MESSAGES);
     println!("| operation | bare p50 | thread p50 | process p50 | bare p99 | thread p99 | process p99 |");
     println!("|---|---:|---:|---:|---:|---:|---:|");
-    let all = [("seal 32 bytes", seals), ("sign with the identity key", signs), ("256 fingerprints", fingerprint_times)];
+    let all =
+        [("seal 32 bytes", seals), ("sign with the identity key", signs), ("256 fingerprints", fingerprint_times)];
     for (name, mut variants) in all {
         variants.iter_mut().for_each(|samples| samples.sort_unstable());
         let at = |percent: usize| variants.iter().map(move |s| s[s.len() * percent / 100].as_nanos() as f64 / 1_000.0);

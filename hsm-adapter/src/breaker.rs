@@ -108,7 +108,9 @@ mod tests {
             assert!(!breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0));
             breaker.record_success();
         }
-        assert!(!breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0) && breaker.record_failure(now, 0.0));
+        assert!(
+            !breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0) && breaker.record_failure(now, 0.0)
+        );
         assert_eq!(breaker.state(), BreakerState::Open);
         // Operations that were under way when the breaker opened neither close it nor open it anew.
         breaker.record_success();
@@ -119,7 +121,8 @@ mod tests {
     #[test]
     fn open_breaker_allows_one_probe_at_a_time_with_capped_exponential_backoff() {
         let (mut breaker, mut now) = (Breaker::new(), Instant::now());
-        (0..FAILURES_MAX).for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
+        (0..FAILURES_MAX)
+            .for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
         let mut wait = BACKOFF_INITIAL;
         for _ in 0..10 {
             assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF_MAX));

@@ -13,20 +13,20 @@ mod examine;
 mod gcm;
 mod hash;
 mod limits;
-mod target;
 mod random;
 mod signing;
 mod stored;
+mod target;
 mod token;
 pub(crate) mod unlisted;
 mod wrap;
 
 use crate::fault::{Class, Fault};
-use target::Target;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
+use target::Target;
 
-pub use examine::{run_checks, examine};
+pub use examine::{examine, run_checks};
 
 /// The parameters of an examination: the HSM and the extent of the checks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -117,12 +117,20 @@ struct Check {
 
 const NOTHING: &str = "nothing";
 
-const fn check(name: &'static str, creates: &'static str, run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
+const fn check(
+    name: &'static str,
+    creates: &'static str,
+    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
+) -> Check {
     Check { name, creates, needed: true, persistent: false, run }
 }
 
 /// A check of a feature that is wholly or partly optional for a node.
-const fn optional_check(name: &'static str, creates: &'static str, run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
+const fn optional_check(
+    name: &'static str,
+    creates: &'static str,
+    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
+) -> Check {
     Check { name, creates, needed: false, persistent: false, run }
 }
 

@@ -69,8 +69,7 @@ impl From<Error> for Fault {
         let (class, operation, code) = (class(function, rv), name(function), code_name(rv));
         let error = match class {
             Class::Auth if rv == RvError::PinLocked => config_error(
-                "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN"
-                    .into(),
+                "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN".into(),
             ),
             _ if rv == RvError::PinExpired => config_error(
                 "the HSM must have its PIN changed before use, as is usual for new devices: change it with \

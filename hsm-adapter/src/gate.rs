@@ -104,9 +104,9 @@ impl Gate {
     }
 }
 
-/// Returns `None` after `deadline`. By then the watchdog has abandoned this worker, so a new lock would stay held for as
-/// long as the worker hangs. Called under the state mutex, so that a worker that passes the check can be abandoned only
-/// after it has its lock.
+/// Returns `None` after `deadline`. By then the watchdog has abandoned this worker, so a new lock would stay held for
+/// as long as the worker hangs. Called under the state mutex, so that a worker that passes the check can be abandoned
+/// only after it has its lock.
 fn check_deadline(deadline: Instant) -> Option<()> {
     (Instant::now() < deadline).then_some(())
 }

@@ -268,7 +268,12 @@ impl Health {
     pub fn snapshot(&self) -> HealthSnapshot {
         let state = self.state();
         let latencies = Operation::ALL.iter().zip(&state.samples).filter_map(|(o, s)| s.latency(o.name()));
-        HealthSnapshot { breaker: state.breaker.state(), pin: state.pin, last_success: state.last_success, latencies: latencies.collect() }
+        HealthSnapshot {
+            breaker: state.breaker.state(),
+            pin: state.pin,
+            last_success: state.last_success,
+            latencies: latencies.collect(),
+        }
     }
 
     /// A random number from 0 to 1. Not a secret.
@@ -315,7 +320,8 @@ mod tests {
 
     #[test]
     fn priority_order_is_signing_then_wrapping_then_kek_management() {
-        let order = [Operation::Sign, Operation::Seal, Operation::Wrap, Operation::CreateKek].map(|o| o.priority() as u8);
+        let order =
+            [Operation::Sign, Operation::Seal, Operation::Wrap, Operation::CreateKek].map(|o| o.priority() as u8);
         assert!(order.is_sorted_by(|a, b| a < b), "{order:?}");
         let same = [Operation::Unwrap, Operation::Rewrap, Operation::CreateDataKey].map(|o| o.priority() as u8);
         assert_eq!(same, [Operation::Wrap.priority() as u8; 3]);

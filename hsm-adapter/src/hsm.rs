@@ -4,6 +4,7 @@ mod backup;
 mod vault;
 
 use crate::config::Config;
+use crate::deadline::OpDeadline;
 use crate::fault::{Class, Fault};
 use crate::gate::WorkerId;
 use crate::health::{Check, Health, Operation};
@@ -16,8 +17,7 @@ use crate::probe::capabilities;
 use crate::profile::Profile;
 use crate::seal;
 use crate::token::LoginGuard;
-use crate::deadline::OpDeadline;
-use crate::worker_session::{SharedState, Attempt, WorkerSession};
+use crate::worker_session::{Attempt, SharedState, WorkerSession};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, GeneratedKek, KeyCheckValue, ObjectId, PinState, SealParams, SealingKeyId,
+    DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState, SealParams,
+    SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 

@@ -51,7 +51,11 @@ pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle,
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     let found = signing_keys::find_public_keys(session, ObjectId(IDENTITY_ID))?;
     let [only] = found.as_slice() else {
-        return Err(config_error(format!("the HSM has {} public key objects for the identity key, instead of one", found.len())).into());
+        return Err(config_error(format!(
+            "the HSM has {} public key objects for the identity key, instead of one",
+            found.len()
+        ))
+        .into());
     };
     let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
@@ -73,7 +77,8 @@ pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message
         VerifyingKey::Ed25519(_) => signing_keys::sign(session, key, HsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
             let signature = signing_keys::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
-            spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
+            spki::low_s(HsmScheme::EcdsaP256, &signature)
+                .map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
         }
     }
 }

@@ -103,7 +103,9 @@ impl Key {
             Self::Kek(_) => (KEK_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypt_usage()),
             Self::Transfer => (TRANSFER_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
             Self::Signing(_, scheme) => signing_keys::private_key_spec(scheme),
-            Self::Vault(VaultKey::Wrapping(_)) => (WRAPPING_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
+            Self::Vault(VaultKey::Wrapping(_)) => {
+                (WRAPPING_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage())
+            }
             Self::Vault(VaultKey::Index(_)) => {
                 (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, hmac_usage())
             }
@@ -134,7 +136,11 @@ pub fn find(session: &Session, key: Key, rules: KeyRules) -> Result<Option<Objec
     match found.as_slice() {
         [] => Ok(None),
         [only] => check(session, key, *only, rules).map(|()| Some(*only)),
-        _ => Err(config_error(format!("the HSM has more than one {}: remove the one that this node did not create", key.name())).into()),
+        _ => Err(config_error(format!(
+            "the HSM has more than one {}: remove the one that this node did not create",
+            key.name()
+        ))
+        .into()),
     }
 }
 
@@ -196,7 +202,10 @@ pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rul
             // Check class and id before destroying: the handle alone might mean another key.
             let (class, id) = (Attribute::Class(key.class()), key.id());
             let types = [class.attribute_type(), id.attribute_type()];
-            if session.get_attributes(created, &types).is_ok_and(|actual| actual.contains(&class) && actual.contains(&id)) {
+            if session
+                .get_attributes(created, &types)
+                .is_ok_and(|actual| actual.contains(&class) && actual.contains(&id))
+            {
                 let _kept =
                     session.destroy_object(created).inspect_err(|e| tracing::error!(error = %e, "C_DestroyObject"));
             }
@@ -219,7 +228,9 @@ pub fn inspect(session: &Session, rules: KeyRules) -> Result<(), Fault> {
                 _ => None,
             };
             let Some(key) = key else {
-                let what = format!("the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM");
+                let what = format!(
+                    "the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM"
+                );
                 return Err(config_error(what).into());
             };
             check(session, key, handle, rules)?;
@@ -246,7 +257,8 @@ fn recognize(id: &[u8], attributes: &[Attribute]) -> Option<Key> {
 /// Checks that a key's attributes match its template. Also checks that it was generated in the HSM and never left it,
 /// except for keys that a node's two HSMs share or that are backed up under the recovery key.
 fn check(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
-    let generated_locally = [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
+    let generated_locally =
+        [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
     let may_be_shared = matches!(key, Key::Kek(_) | Key::Transfer | Key::Vault(_));
     let may_have_copy = matches!(key, Key::Kek(_) | Key::Vault(_) | Key::Signing(..));
     let may_be_unwrapped = (may_be_shared && rules.role != Role::Only) || (may_have_copy && rules.recoverable);
@@ -269,7 +281,8 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> 
         }
         Some(missing) => {
             let is_unwrapped = may_have_copy && generated_locally.contains(missing);
-            let hint = if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
+            let hint =
+                if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
             let what = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
             Err(HsmError::Configuration { detail: what }.into())
         }

@@ -47,6 +47,7 @@
 
 mod breaker;
 mod config;
+mod deadline;
 pub mod doctor;
 mod environment;
 mod fault;
@@ -67,16 +68,15 @@ mod pool;
 mod probe;
 mod profile;
 mod remote;
-mod signing_keys;
 mod schemes;
 mod seal;
 mod selftest;
 mod serve;
+mod signing_keys;
 mod softhsm_lock;
 mod spy;
 mod templates;
 mod token;
-mod deadline;
 mod wire;
 mod worker_session;
 

@@ -1,13 +1,13 @@
 //! PKCS#11 modules: each is loaded once in a process and never unloaded.
 
 use crate::config::{Config, Mode, config_error};
+use crate::deadline::OpDeadline;
 use crate::fault::{Fault, code_name};
 use crate::gate::{Gate, ModuleGuard};
 use crate::owner_process::OwnerProcess;
 use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
 use crate::token::Pkcs11Token;
-use crate::deadline::OpDeadline;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::TokenInfo;
@@ -47,7 +47,9 @@ impl Module {
         let path_text = path.display();
         let real = path.canonicalize().map_err(|e| config_error(format!("the PKCS#11 module `{path_text}`: {e}")))?;
         // Check before loading, because loading a library already runs its code.
-        if mode == Mode::Production && (spy::has_spy_name(path) || spy::has_spy_name(&real) || spy::has_spy_marker(&real)) {
+        if mode == Mode::Production
+            && (spy::has_spy_name(path) || spy::has_spy_name(&real) || spy::has_spy_marker(&real))
+        {
             return Err(spy::refused(path));
         }
         let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -100,7 +102,9 @@ impl Module {
     /// the module.
     pub fn restart(&self, token: &Pkcs11Token, inside: &ModuleGuard, op_deadline: &OpDeadline) -> Result<bool, Fault> {
         // Another login may be using a different, healthy HSM of this module.
-        let Some(_alone) = (self.users.load(Ordering::SeqCst) == 1).then(|| inside.exclusive(op_deadline.due)).flatten() else {
+        let Some(_alone) =
+            (self.users.load(Ordering::SeqCst) == 1).then(|| inside.exclusive(op_deadline.due)).flatten()
+        else {
             return Ok(false);
         };
         tracing::warn!(module = %self.path.display(), "reinitializing the PKCS#11 module");
@@ -131,7 +135,9 @@ impl Module {
         let mut matching = available.iter().filter(|(_, info)| is_wanted(info));
         let (slot, info) = match (matching.next(), matching.next()) {
             (Some((slot, info)), None) => (*slot, info),
-            (first, _) => return Err(token_match_error(config, first.is_some(), available.iter().map(|(_, info)| info)).into()),
+            (first, _) => {
+                return Err(token_match_error(config, first.is_some(), available.iter().map(|(_, info)| info)).into());
+            }
         };
         let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(existing) = tokens.iter().find(|t| t.matches(info)) {
@@ -178,7 +184,8 @@ fn token_match_error<'a>(config: &Config, several: bool, available: impl Iterato
     let serial = config.token_serial.as_deref().map(|s| format!(" and serial `{s}`")).unwrap_or_default();
     let wanted = format!("label `{label}`{serial} at the module `{module}`");
     if several {
-        let serials: Vec<_> = available.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
+        let serials: Vec<_> =
+            available.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
         return config_error(format!(
             "more than one HSM has {wanted}: also specify the serial number, one of {}",
             serials.join(", ")
@@ -203,8 +210,8 @@ fn init_error(path: &Path, e: &Error) -> HsmError {
             format!("something else in this process already uses the PKCS#11 module `{path_text}`")
         }
         Error::Pkcs11(rv, _) => format!(
-            "the PKCS#11 module `{path_text}` failed to initialize ({}): check its configuration and the storage that is named in \
-             it (SoftHSM: SOFTHSM2_CONF; Kryoptic: KRYOPTIC_CONF)",
+            "the PKCS#11 module `{path_text}` failed to initialize ({}): check its configuration and the storage \
+             that is named in it (SoftHSM: SOFTHSM2_CONF; Kryoptic: KRYOPTIC_CONF)",
             code_name(*rv)
         ),
         other => format!("the PKCS#11 module `{path_text}` failed to initialize: {other}"),

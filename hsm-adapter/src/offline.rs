@@ -2,10 +2,10 @@
 //! deadlines.
 
 use crate::config::{Config, Mode, Role, config_error};
+use crate::deadline::OpDeadline;
 use crate::fault::Fault;
 use crate::module::Module;
 use crate::token::LoginGuard;
-use crate::deadline::OpDeadline;
 use crate::worker_session::oaep;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
@@ -95,8 +95,7 @@ impl OfflineHsm {
     /// # Errors
     /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
-        let key =
-            self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key".into()))?;
+        let key = self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key".into()))?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 

@@ -9,7 +9,7 @@ mod vault;
 
 use crate::config::{Config, Role};
 use crate::hsm::Pkcs11Hsm;
-use crate::pairing::{ensure_paired, ensure_distinct};
+use crate::pairing::{ensure_distinct, ensure_paired};
 use crate::remote::{RemoteConfig, RemoteHsm, compare_pair_remote};
 use crate::seal::NO_CHECK_VALUE;
 use std::path::Path;
@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    BreakerState, DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, GeneratedKek, KeyCheckValue, ObjectId, PinState,
+    BreakerState, DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState,
     SealParams, SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
@@ -57,7 +57,11 @@ impl HsmPair {
             ensure_distinct(primary.shared().token.names(), other.shared().token.names())?;
         }
         let other = other.and_then(|other| ensure_paired(primary.shared(), other.shared()).map(|()| other));
-        Ok(Self::from_connections(Arc::new(primary), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), fallback_status))
+        Ok(Self::from_connections(
+            Arc::new(primary),
+            other.map(|other| Arc::new(other) as Arc<dyn Hsm>),
+            fallback_status,
+        ))
     }
 
     /// Like [`HsmPair::connect`], but each HSM's module runs in its own process.
@@ -77,7 +81,11 @@ impl HsmPair {
         Ok(Self::from_connections(Arc::new(one), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), fallback_status))
     }
 
-    fn from_connections(primary: Arc<dyn Hsm>, standby: Result<Arc<dyn Hsm>, HsmError>, fallback_status: HsmStatus) -> Self {
+    fn from_connections(
+        primary: Arc<dyn Hsm>,
+        standby: Result<Arc<dyn Hsm>, HsmError>,
+        fallback_status: HsmStatus,
+    ) -> Self {
         match standby {
             Ok(standby) => Self::new(primary, standby),
             Err(error) => {

@@ -78,7 +78,10 @@ pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, 
 }
 
 /// Pairs two HSMs unless they are already paired, and returns the primary's identity key.
-pub fn pair_up<P: Partner>(primary: (&mut P, &PartnerInfo), standby: (&mut P, &PartnerInfo)) -> Result<VerifyingKey, HsmError> {
+pub fn pair_up<P: Partner>(
+    primary: (&mut P, &PartnerInfo),
+    standby: (&mut P, &PartnerInfo),
+) -> Result<VerifyingKey, HsmError> {
     let ((primary, one), (standby, other)) = (primary, standby);
     ensure_distinct(one.names(), other.names())?;
     match (one.is_paired, other.is_paired) {
@@ -100,7 +103,10 @@ pub fn pair_up<P: Partner>(primary: (&mut P, &PartnerInfo), standby: (&mut P, &P
 pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
     let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
     with_timeout(CONNECT_TIMEOUT, "comparing two HSMs", move |op_deadline| {
-        Ok(compare(&mut LocalPartner::from_shared(primary, *op_deadline), &mut LocalPartner::from_shared(standby, *op_deadline))?)
+        Ok(compare(
+            &mut LocalPartner::from_shared(primary, *op_deadline),
+            &mut LocalPartner::from_shared(standby, *op_deadline),
+        )?)
     })
 }
 
@@ -137,8 +143,9 @@ pub fn compare<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmEr
 fn half_paired_error(paired_hsm: &PartnerInfo) -> HsmError {
     let label = &paired_hsm.label;
     let what = format!(
-        "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. Remove \
-         its key `tally-transfer` and pair again; KEKs that have not been replicated to a standby by then can no longer be replicated"
+        "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. \
+         Remove its key `tally-transfer` and pair again; KEKs that have not been replicated to a standby by then can \
+         no longer be replicated"
     );
     config_error(what)
 }

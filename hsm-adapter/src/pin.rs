@@ -64,7 +64,8 @@ impl PinSource {
         }
         Err(pin_error(
             &source,
-            "is not a regular file, so it can be read only once: use a file, because the module's process reads the PIN again when it restarts (or set `isolation = \"thread\"` under [hsm])",
+            "is not a regular file, so it can be read only once: use a file, because the module's process reads the \
+             PIN again when it restarts (or set `isolation = \"thread\"` under [hsm])",
         ))
     }
 }
@@ -94,7 +95,10 @@ fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, Hsm
         return Err(pin_error(&source, "is not the name of a credential"));
     }
     let Some(directory) = directory.filter(|d| d.is_absolute()) else {
-        return Err(pin_error(&source, "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)"));
+        return Err(pin_error(
+            &source,
+            "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)",
+        ));
     };
     read_private_line(&directory.join(name), &source, &CREDENTIAL)
 }

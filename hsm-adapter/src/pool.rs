@@ -1,9 +1,9 @@
 //! A pool of worker threads, each with its own session, behind bounded queues. A watchdog answers callers whose
 //! deadline has passed, so a hung module blocks a thread but never a caller. Hung threads are replaced, up to a cap.
 
+use crate::deadline::OpDeadline;
 use crate::gate::WorkerId;
 use crate::owner_process::OwnerProcess;
-use crate::deadline::OpDeadline;
 use futures_channel::oneshot;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -115,8 +115,8 @@ impl<D> Pool<D> {
 }
 
 impl<D> WorkQueue<D> {
-    /// Queues `work` immediately. The future returns its result, or [`HsmError::Deadline`] when `op_deadline` expires. An
-    /// operation that has started by then keeps running, and its outcome is unknown. One that has not started never
+    /// Queues `work` immediately. The future returns its result, or [`HsmError::Deadline`] when `op_deadline` expires.
+    /// An operation that has started by then keeps running, and its outcome is unknown. One that has not started never
     /// will.
     pub fn submit<T: Send + 'static>(
         &self,
@@ -317,7 +317,8 @@ impl<D> Drop for Pool<D> {
         self.work_queue.queued.notify_all();
         self.work_queue.ending.notify_all();
         while state.live() > 0 && Instant::now() < until {
-            state = self.work_queue.ending.wait_timeout(state, WATCHDOG_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+            state =
+                self.work_queue.ending.wait_timeout(state, WATCHDOG_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
         }
         drop(state);
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {

@@ -109,8 +109,8 @@ impl Profile {
     /// The built-in profile for a manufacturer and model.
     pub fn of(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
         for text in PROFILES {
-            let profile: Self = toml::from_str(text)
-                .map_err(|e| config_error(format!("cannot parse a built-in HSM profile: {e}")))?;
+            let profile: Self =
+                toml::from_str(text).map_err(|e| config_error(format!("cannot parse a built-in HSM profile: {e}")))?;
             if manufacturer.starts_with(&profile.manufacturer) && model.starts_with(&profile.model) {
                 return Ok(profile);
             }

@@ -3,9 +3,9 @@
 
 mod backup;
 mod child;
-mod supervisor;
 mod link;
 mod partner;
+mod supervisor;
 mod vault;
 
 use crate::config::{Config, Mode, Role, config_error};
@@ -13,15 +13,15 @@ use crate::health::Operation;
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::pin::PinSource;
 use crate::profile::Profile;
-use crate::wire::{Request, Bytes, WireResult, HsmSettings, Hello, ProcessTask};
-use supervisor::Supervisor;
+use crate::wire::{Bytes, Hello, HsmSettings, ProcessTask, Request, WireResult};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+use supervisor::Supervisor;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    DataKey, Hsm, HsmError, HsmStatus, KekId, GeneratedKek, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
+    DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
@@ -82,7 +82,8 @@ pub fn provision_remote(config: &RemoteConfig) -> Result<VerifyingKey, HsmError>
 }
 
 impl RemoteHsm {
-    /// Starts the process, which connects as [`crate::Pkcs11Hsm::connect`] does, and keeps one running from then on. Blocks.
+    /// Starts the process, which connects as [`crate::Pkcs11Hsm::connect`] does, and keeps one running from then on.
+    /// Blocks.
     ///
     /// # Errors
     /// The same [`HsmError`] as an in-process connection would return.

@@ -66,7 +66,9 @@ fn seal_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -
         match decrypt_blob(session, handle, key, aad, &sealed) {
             Ok(decrypted) if decrypted.expose() == plaintext => Ok(sealed),
             Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
-            Err(e) if e.class == Class::Input => Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt")),
+            Err(e) if e.class == Class::Input => {
+                Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt"))
+            }
             Err(e) => Err(e),
         }
     })
@@ -81,7 +83,8 @@ pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Resu
 }
 
 fn open_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
-    let is_ambiguous = |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::DataOrDevice);
+    let is_ambiguous =
+        |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::DataOrDevice);
     worker.with_key(key, |session, handle| {
         let first = decrypt_blob(session, handle, key, aad, sealed);
         // Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2). Bad data fails
@@ -147,7 +150,13 @@ fn sealed(
 }
 
 /// Decrypts a blob. Its layout is checked first, because SoftHSM accepts an IV of any length.
-fn decrypt_blob(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
+fn decrypt_blob(
+    session: &Session,
+    handle: ObjectHandle,
+    key: Key,
+    aad: &[u8],
+    sealed: &[u8],
+) -> Result<SecretBytes, Fault> {
     let Some(rest) = sealed.strip_prefix(header(key).as_slice()) else { return Err(HsmError::Integrity.into()) };
     let Some((&iv, encrypted)) = rest.split_first_chunk::<IV_BYTES>() else { return Err(HsmError::Integrity.into()) };
     if encrypted.len() < DIGEST_BYTES + TAG_BYTES {
@@ -155,7 +164,9 @@ fn decrypt_blob(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], s
     }
     let framed = decrypt(session, handle, iv, aad, encrypted)?;
     match framed.expose().split_first_chunk::<DIGEST_BYTES>() {
-        Some((stored_digest, plaintext)) if *stored_digest == digest(key, aad, plaintext) => Ok(SecretBytes::new(plaintext.to_vec())),
+        Some((stored_digest, plaintext)) if *stored_digest == digest(key, aad, plaintext) => {
+            Ok(SecretBytes::new(plaintext.to_vec()))
+        }
         _ => Err(Fault::bad_result("C_Decrypt", "a plaintext that does not match its digest")),
     }
 }

@@ -111,14 +111,16 @@ struct Tester<'a> {
 
 impl Tester<'_> {
     fn gcm(&mut self) -> Result<(), Fault> {
-        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
+        let key =
+            self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
         let mut iv = GCM_IV;
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &GCM_PLAIN)?;
         if self.method == SelfTest::Vectors && self.gcm_iv == GcmIv::Caller && sealed != GCM_SEALED {
             return Err(self_test_failure(GCM));
         }
         let open = |iv: [u8; IV_BYTES], sealed: &[u8]| decrypt(self.session, key, iv, &GCM_AAD, sealed);
-        if !is_rejected(open(iv, &flipped(&sealed)))? || require_accepted(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN {
+        if !is_rejected(open(iv, &flipped(&sealed)))? || require_accepted(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN
+        {
             return Err(self_test_failure(GCM));
         }
         if self.method == SelfTest::Vectors && require_accepted(GCM, open(GCM_IV, &GCM_SEALED))?.expose() != GCM_PLAIN {
@@ -136,7 +138,8 @@ impl Tester<'_> {
     }
 
     fn largest_message(&mut self) -> Result<(), Fault> {
-        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
+        let key =
+            self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
         let (mut iv, plain) = (GCM_IV, vec![7; DIGEST_BYTES + IN_HSM_MAX_BYTES]);
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &plain)?;
         let opened = require_accepted(GCM, decrypt(self.session, key, iv, &GCM_AAD, &sealed))?;
@@ -148,7 +151,8 @@ impl Tester<'_> {
         if self.value_len == UnwrapValueLen::Unavailable {
             return Ok(());
         }
-        let wrapping = self.key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
+        let wrapping =
+            self.key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
         let data = self.key(&KW_DATA, &[Attribute::Encrypt(true), sensitive(), Attribute::Extractable(true)])?;
         let wrapped = self.session.wrap_key(&Mechanism::AesKeyWrap, wrapping, data)?;
         if self.method == SelfTest::Vectors && wrapped != KW_WRAPPED {

@@ -4,11 +4,12 @@ mod tasks;
 mod vault;
 
 use crate::config::{Config, config_error};
-use crate::hsm::{Pkcs11Hsm, provision};
-use crate::pairing::{LocalPartner, PAIRING_TIMEOUT, PAIRING, Partner as _};
 use crate::deadline::OpDeadline;
+use crate::hsm::{Pkcs11Hsm, provision};
+use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
 use crate::wire::{
-    self, Response, Request, Bytes, WireResult, HsmSettings, Frame, Hello, Malformed, ProcessTask, PairingRequest, Pulse, WireError,
+    self, Bytes, Frame, Hello, HsmSettings, Malformed, PairingRequest, ProcessTask, Pulse, Request, Response,
+    WireError, WireResult,
 };
 use serde::Serialize;
 use std::io::Write as _;
@@ -50,7 +51,9 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
         Ok(ProcessTask::Pair(settings)) => {
             // The node ends this process when pairing takes too long.
             let op_deadline = OpDeadline::new(PAIRING, PAIRING_TIMEOUT);
-            match load_config(settings).and_then(|settings| LocalPartner::open(settings, op_deadline).map_err(|fault| fault.error)) {
+            match load_config(settings)
+                .and_then(|settings| LocalPartner::open(settings, op_deadline).map_err(|fault| fault.error))
+            {
                 Err(refused) => out.send::<()>(id, &Err(refused)),
                 Ok((partner, info)) => {
                     out.send(id, &Ok(info));
@@ -72,7 +75,8 @@ fn check_version(node_version: &str) -> Result<(), HsmError> {
     if node_version == own_version {
         return Ok(());
     }
-    let what = format!("this `hsmd` is version {own_version}, but the node is version {node_version}: install both together");
+    let what =
+        format!("this `hsmd` is version {own_version}, but the node is version {node_version}: install both together");
     Err(config_error(what))
 }
 
@@ -132,8 +136,12 @@ fn dispatch(hsm: &dyn Hsm, id: u64, request: Request<'_>, out: Arc<ResponseWrite
     Ok(match request {
         Request::SignIdentity { message } => respond_when_ready(hsm.sign_identity(bytes(message)), id, out),
         Request::CreateSealingKey { id: key } => respond_when_ready(hsm.create_sealing_key(sealing(key)), id, out),
-        Request::Seal { id: key, aad, plaintext } => respond_when_ready(hsm.seal(sealing(key), bytes(aad), secret(plaintext)), id, out),
-        Request::Open { id: key, aad, sealed } => respond_when_ready(hsm.unseal(sealing(key), bytes(aad), bytes(sealed)), id, out),
+        Request::Seal { id: key, aad, plaintext } => {
+            respond_when_ready(hsm.seal(sealing(key), bytes(aad), secret(plaintext)), id, out)
+        }
+        Request::Open { id: key, aad, sealed } => {
+            respond_when_ready(hsm.unseal(sealing(key), bytes(aad), bytes(sealed)), id, out)
+        }
         Request::DestroySealingKey { id: key } => respond_when_ready(hsm.destroy_sealing_key(sealing(key)), id, out),
         Request::CreateSigningKey { id: key, scheme } => {
             respond_when_ready(hsm.create_signing_key(object(key), parse_scheme(scheme)?), id, out)
@@ -141,15 +149,23 @@ fn dispatch(hsm: &dyn Hsm, id: u64, request: Request<'_>, out: Arc<ResponseWrite
         Request::DestroySigningKey { id: key, scheme } => {
             respond_when_ready(hsm.destroy_signing_key(object(key), parse_scheme(scheme)?), id, out)
         }
-        Request::Sign { id: key, scheme, to_sign } => respond_when_ready(hsm.sign(object(key), parse_scheme(scheme)?, bytes(to_sign)), id, out),
-        Request::CreateKek { id: key } => respond_when_ready(hsm.create_kek(KekId(key)), id, out),
-        Request::ReplicateKek { id: key, transfer } => respond_when_ready(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out),
-        Request::GenerateDataKey { bytes, under } => {
-            respond_when_ready(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), under.into()), id, out)
+        Request::Sign { id: key, scheme, to_sign } => {
+            respond_when_ready(hsm.sign(object(key), parse_scheme(scheme)?, bytes(to_sign)), id, out)
         }
+        Request::CreateKek { id: key } => respond_when_ready(hsm.create_kek(KekId(key)), id, out),
+        Request::ReplicateKek { id: key, transfer } => {
+            respond_when_ready(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out)
+        }
+        Request::GenerateDataKey { bytes, under } => respond_when_ready(
+            hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), under.into()),
+            id,
+            out,
+        ),
         Request::Wrap { under, plaintext } => respond_when_ready(hsm.wrap(under.into(), secret(plaintext)), id, out),
         Request::Unwrap { under, sealed } => respond_when_ready(hsm.unwrap(under.into(), bytes(sealed)), id, out),
-        Request::Rewrap { from, sealed, to } => respond_when_ready(hsm.rewrap(from.into(), bytes(sealed), to.into()), id, out),
+        Request::Rewrap { from, sealed, to } => {
+            respond_when_ready(hsm.rewrap(from.into(), bytes(sealed), to.into()), id, out)
+        }
         Request::DestroyKek { id: key } => respond_when_ready(hsm.destroy_kek(KekId(key)), id, out),
         Request::CreateRecoverable { key, modulus } => {
             respond_when_ready(hsm.create_recoverable(key.try_into()?, bytes(modulus)), id, out)
@@ -167,7 +183,11 @@ fn dispatch(hsm: &dyn Hsm, id: u64, request: Request<'_>, out: Arc<ResponseWrite
     })
 }
 
-fn respond_when_ready<T: WireResult>(outcome: Pending<Result<T, HsmError>>, id: u64, out: Arc<ResponseWriter>) -> Pending<()> {
+fn respond_when_ready<T: WireResult>(
+    outcome: Pending<Result<T, HsmError>>,
+    id: u64,
+    out: Arc<ResponseWriter>,
+) -> Pending<()> {
     Box::pin(async move { out.send(id, &outcome.await) })
 }
 

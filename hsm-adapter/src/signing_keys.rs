@@ -60,7 +60,12 @@ pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
 }
 
 /// Generates the key pair, and returns the private key's handle.
-pub fn generate(session: &Session, id: ObjectId, scheme: HsmScheme, supported: Templates) -> Result<ObjectHandle, Fault> {
+pub fn generate(
+    session: &Session,
+    id: ObjectId,
+    scheme: HsmScheme,
+    supported: Templates,
+) -> Result<ObjectHandle, Fault> {
     let (mechanism, public, private) = templates(id, scheme, supported);
     Ok(session.generate_key_pair(&mechanism, &public, &private).map(|(_, private)| private)?)
 }
@@ -135,7 +140,12 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Re
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;
     let [only] = found.as_slice() else {
-        return Err(config_error(format!("the HSM has {} public key objects for {}, instead of one", found.len(), name())).into());
+        return Err(config_error(format!(
+            "the HSM has {} public key objects for {}, instead of one",
+            found.len(),
+            name()
+        ))
+        .into());
     };
     let types = match scheme {
         HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
@@ -146,7 +156,9 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Re
         (HsmScheme::Rsa3072, [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
             Some(n.clone())
         }
-        (HsmScheme::EcdsaP256, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == P256_PARAMS => Some(raw_point(p)),
+        (HsmScheme::EcdsaP256, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == P256_PARAMS => {
+            Some(raw_point(p))
+        }
         (HsmScheme::EcdsaSecp256k1, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == SECP256K1_PARAMS => {
             Some(raw_point(p))
         }

@@ -1,10 +1,10 @@
 //! One HSM (a PKCS#11 token): its login, which a dedicated session holds, and the handles of its keys.
 
+use crate::deadline::{OpDeadline, wait};
 use crate::fault::{Class, Fault};
 use crate::gate::ModuleGuard;
 use crate::keys::Key;
 use crate::module::Module;
-use crate::deadline::{OpDeadline, wait};
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState, UserType};
@@ -79,14 +79,17 @@ impl Drop for LoginGuard {
         }
         let op_deadline = OpDeadline::new("logging out", LOGOUT_TIMEOUT);
         self.0.module.remove_user();
-        let (Some(_inside), Some(mut guard)) = (self.0.module.gate.enter(op_deadline.due), self.0.take_login_state(&op_deadline)) else {
+        let (Some(_inside), Some(mut guard)) =
+            (self.0.module.gate.enter(op_deadline.due), self.0.take_login_state(&op_deadline))
+        else {
             tracing::warn!("the HSM stays logged in: a call into the module is hung");
             return;
         };
         let (LoginState::Active { users, .. } | LoginState::Refused { users }) = &mut guard.login_state else { return };
         *users = users.saturating_sub(1);
         if *users == 0 && matches!(guard.login_state, LoginState::Active { .. }) {
-            if let LoginState::Active { session, .. } = std::mem::replace(&mut guard.login_state, LoginState::LoggedOut) {
+            if let LoginState::Active { session, .. } = std::mem::replace(&mut guard.login_state, LoginState::LoggedOut)
+            {
                 session.close(self.0.module);
             }
             self.0.clear_handles();
@@ -155,7 +158,12 @@ impl Pkcs11Token {
     }
 
     /// Logs in, or shares the existing login. The PIN is tried only if there is no login yet.
-    pub fn log_in(&'static self, pin: &SecretBytes, op_deadline: &OpDeadline, _inside: &ModuleGuard) -> Result<LoginGuard, Fault> {
+    pub fn log_in(
+        &'static self,
+        pin: &SecretBytes,
+        op_deadline: &OpDeadline,
+        _inside: &ModuleGuard,
+    ) -> Result<LoginGuard, Fault> {
         let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
         match &mut guard.login_state {
             LoginState::Refused { .. } => return Err(HsmError::PinRefused.into()),

@@ -4,19 +4,19 @@
 //! A frame is `length (4, little endian) || id (8, little endian) || body`, where the length covers the ID and the
 //! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
 
-mod response;
-mod request;
 mod backup;
 mod fault;
 mod pairing;
+mod request;
+mod response;
 mod status;
 mod vault;
 
-pub use response::{Response, WireResult, Pulse, outcome};
-pub use request::{Request, HsmSettings, Hello, ProcessTask};
 pub use fault::WireError;
 pub use pairing::PairingRequest;
-pub use vault::{WireRowSeal, VaultRequest};
+pub use request::{Hello, HsmSettings, ProcessTask, Request};
+pub use response::{Pulse, Response, WireResult, outcome};
+pub use vault::{VaultRequest, WireRowSeal};
 
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};

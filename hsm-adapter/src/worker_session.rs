@@ -10,6 +10,7 @@ pub use transfer::{Proof, TransportKey, oaep};
 use vault::StrictKeys;
 
 use crate::config::Role;
+use crate::deadline::OpDeadline;
 use crate::fault::{Class, Fault};
 use crate::gate::{ObjectLock, WorkerId};
 use crate::identity;
@@ -19,7 +20,6 @@ use crate::profile::{Capabilities, GcmIv, Profile};
 use crate::seal;
 use crate::templates::Templates;
 use crate::token::{OpenSession, Pkcs11Token};
-use crate::deadline::OpDeadline;
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState};
 use std::cell::RefCell;
@@ -78,14 +78,25 @@ pub struct WorkerSession {
 impl WorkerSession {
     /// A worker without a session; it opens one for its first operation.
     pub fn new(id: WorkerId, shared: Arc<SharedState>) -> Self {
-        Self { id, shared, op_deadline: OpDeadline::new("nothing", Duration::ZERO), session: None, strict: RefCell::default() }
+        Self {
+            id,
+            shared,
+            op_deadline: OpDeadline::new("nothing", Duration::ZERO),
+            session: None,
+            strict: RefCell::default(),
+        }
     }
 
     /// Runs an operation. Retries on a new session if the session, login or a handle was lost and the deadline has not
     /// passed.
-    pub fn run<T>(&mut self, op_deadline: &OpDeadline, work: impl Fn(&Self, Attempt) -> Result<T, Fault>) -> Result<T, Fault> {
+    pub fn run<T>(
+        &mut self,
+        op_deadline: &OpDeadline,
+        work: impl Fn(&Self, Attempt) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
         self.op_deadline = *op_deadline;
-        let _inside = self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        let _inside =
+            self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
         let (mut attempt, mut retries_left) = (Attempt::First, RETRIES_MAX);
         loop {
             let (fault, next_attempt) = match self.ensure_session() {
@@ -99,7 +110,8 @@ impl WorkerSession {
             if matches!(fault.class, Class::Session | Class::Device | Class::DataOrDevice | Class::Unknown) {
                 self.close_session();
             }
-            let may_retry = matches!(fault.class, Class::Session | Class::DataOrDevice | Class::Unknown) && retries_left > 0;
+            let may_retry =
+                matches!(fault.class, Class::Session | Class::DataOrDevice | Class::Unknown) && retries_left > 0;
             if !may_retry || Instant::now() >= op_deadline.due {
                 return Err(fault);
             }
@@ -250,7 +262,8 @@ impl WorkerSession {
 
     /// Closes the session, so that the next operation opens a new one.
     pub fn reset_session(&mut self, op_deadline: &OpDeadline) -> Result<(), Fault> {
-        let _inside = self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        let _inside =
+            self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
         self.close_session();
         Ok(())
     }
@@ -270,11 +283,21 @@ impl WorkerSession {
 
     /// Takes the exclusive object lock, which is required to find, create or destroy objects.
     pub fn lock_exclusive(&self) -> Result<ObjectLock, Fault> {
-        self.shared.token.module.gate.lock_exclusive(self.id, self.op_deadline.due).ok_or_else(|| self.op_deadline.timeout_fault())
+        self.shared
+            .token
+            .module
+            .gate
+            .lock_exclusive(self.id, self.op_deadline.due)
+            .ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
     fn lock_shared(&self) -> Result<ObjectLock, Fault> {
-        self.shared.token.module.gate.lock_shared(self.id, self.op_deadline.due).ok_or_else(|| self.op_deadline.timeout_fault())
+        self.shared
+            .token
+            .module
+            .gate
+            .lock_shared(self.id, self.op_deadline.due)
+            .ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
     /// Fails after the deadline. By then the caller has been told that the outcome is unknown, so the HSM must not be
@@ -392,7 +415,9 @@ fn empty_hsm_fault() -> Fault {
 /// can sign.
 fn escalate_after_retries(fault: Fault, retries_left: u32) -> Fault {
     match fault.class {
-        Class::Session | Class::DataOrDevice | Class::Unknown if retries_left == 0 => Fault { class: Class::Device, ..fault },
+        Class::Session | Class::DataOrDevice | Class::Unknown if retries_left == 0 => {
+            Fault { class: Class::Device, ..fault }
+        }
         _ => fault,
     }
 }

@@ -85,7 +85,9 @@ pub fn combine(
 ) -> Result<Vec<Signature>, Fault> {
     let mut by_input = vec![BTreeMap::new(); inputs.len()];
     for (from, bytes) in partials {
-        for (input_partials, part) in by_input.iter_mut().zip(split_partials(record.scheme, *from, bytes, inputs.len())?) {
+        for (input_partials, part) in
+            by_input.iter_mut().zip(split_partials(record.scheme, *from, bytes, inputs.len())?)
+        {
             input_partials.insert(*from, part.to_vec());
         }
     }

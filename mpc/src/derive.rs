@@ -40,7 +40,12 @@ impl DerivedKey {
 ///
 /// # Errors
 /// [`Misuse::BadPublicKey`], [`Misuse::NoSuchChild`].
-pub fn derive(scheme: Scheme, public_key: &[u8], chain_code: &Digest, path: &DerivationPath) -> Result<DerivedKey, Fault> {
+pub fn derive(
+    scheme: Scheme,
+    public_key: &[u8],
+    chain_code: &Digest,
+    path: &DerivationPath,
+) -> Result<DerivedKey, Fault> {
     derive_output(scheme, public_key, chain_code, path, None)
 }
 

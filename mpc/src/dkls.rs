@@ -1,6 +1,6 @@
 //! Adapter for `dkls23-core`: converts party indices and classifies its aborts.
 
-use crate::fault::{BadMessage, FailedCheck, Disagreement, Fault};
+use crate::fault::{BadMessage, Disagreement, FailedCheck, Fault};
 use dkls23_core::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, PartyIndex as LibraryIndex};
 use tally_domain::PartyIndex;
 

@@ -3,7 +3,8 @@
 
 use tally_domain::PartyIndex;
 
-/// Why a protocol step failed. Every fault but [`Fault::Caller`] ends the session: start a new one with fresh nonces (S-3.18).
+/// Why a protocol step failed. Every fault but [`Fault::Caller`] ends the session: start a new one with fresh nonces
+/// (S-3.18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The caller passed invalid arguments. The state machine is unchanged.

@@ -1,9 +1,9 @@
 //! Adapter for the FROST libraries: the two ciphersuites, identifiers, randomness, child keys and error classification.
 
 use crate::derive::DerivedKey;
-use crate::fault::{FailedCheck, Disagreement, Fault, Misuse};
+use crate::fault::{Disagreement, FailedCheck, Fault, Misuse};
 use crate::offline::{Material as AnyMaterial, frost::Material};
-use crate::online::{Cached as AnyKnown, frost::Cached};
+use crate::online::{Cached as AnyCached, frost::Cached};
 use crate::share::{FrostShare, Secret};
 use crate::signature::Signature;
 use frost_core::keys::{KeyPackage, PublicKeyPackage, SigningShare, VerifyingShare};
@@ -22,7 +22,7 @@ pub(crate) trait Suite: Ciphersuite {
 
     fn wrap_secret(package: KeyPackage<Self>) -> Secret;
     fn wrap_material(material: Material<Self>) -> AnyMaterial;
-    fn wrap_cached(cached: Cached<Self>) -> AnyKnown;
+    fn wrap_cached(cached: Cached<Self>) -> AnyCached;
     fn signature(bytes: [u8; 64]) -> Signature;
 
     /// Converts a share of a child key to a share of the key that actually signs.
@@ -42,8 +42,8 @@ impl Suite for Ed25519 {
         AnyMaterial::Ed25519(Box::new(material))
     }
 
-    fn wrap_cached(cached: Cached<Self>) -> AnyKnown {
-        AnyKnown::Ed25519(Box::new(cached))
+    fn wrap_cached(cached: Cached<Self>) -> AnyCached {
+        AnyCached::Ed25519(Box::new(cached))
     }
 
     fn signature(bytes: [u8; 64]) -> Signature {
@@ -71,8 +71,8 @@ impl Suite for Taproot {
         AnyMaterial::Taproot(Box::new(material))
     }
 
-    fn wrap_cached(cached: Cached<Self>) -> AnyKnown {
-        AnyKnown::Taproot(Box::new(cached))
+    fn wrap_cached(cached: Cached<Self>) -> AnyCached {
+        AnyCached::Taproot(Box::new(cached))
     }
 
     fn signature(bytes: [u8; 64]) -> Signature {
@@ -132,7 +132,7 @@ pub(crate) fn signing_public<C: Suite>(
 
 fn scalar<C: Ciphersuite>(derived: &DerivedKey) -> Result<Scalar<C>, Fault> {
     let bytes = derived.tweak.as_slice().try_into().map_err(|_| Fault::Bug { what: "length of a scalar" })?;
-    <<C::Group  >::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
+    <<C::Group as Group>::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
 }
 
 /// Converts the public key and public shares to the library's type.

@@ -6,7 +6,7 @@ mod frost;
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Taproot};
-use crate::machine::{RoundMessages, Machine, Messages, Outgoing, Progress, PartyContext, Step};
+use crate::machine::{Machine, Messages, Outgoing, PartyContext, Progress, RoundMessages, Step};
 use crate::session::SessionId;
 use crate::share::KeyShare;
 use crate::wire::Kind;
@@ -124,7 +124,11 @@ impl Round {
 
 /// Hashes every party's broadcast in a round, as received. Each party sends its hash to all others in the next round.
 /// Differing hashes mean that a party sent two versions (S-3.17, S-3.24).
-pub(crate) fn echo<'a>(ctx: &PartyContext, round: u8, broadcasts: impl IntoIterator<Item = (PartyIndex, &'a [u8])>) -> Digest {
+pub(crate) fn echo<'a>(
+    ctx: &PartyContext,
+    round: u8,
+    broadcasts: impl IntoIterator<Item = (PartyIndex, &'a [u8])>,
+) -> Digest {
     let start = TaggedHash::new("tally/v1/echo").field(ctx.session.as_bytes()).number(u64::from(round));
     let add = |hash: TaggedHash, (from, bytes): (PartyIndex, &[u8])| hash.number(u64::from(from.get())).field(bytes);
     broadcasts.into_iter().fold(start, add).finish()

@@ -6,9 +6,10 @@
 //! over secp256k1. Every signature is verified before it is returned. A failed check names the culprit where the scheme
 //! allows.
 //!
-//! Does not: send, store, wait or read a clock. It does not record bans: [`Fault::party_to_ban`] names the party, and the
-//! caller stores the ban durably before any observable action (S-3.15). It does not decide who votes or when a partial
-//! signature is released. It catches library panics only while peers' messages are being checked ([`Fault::Crashed`]).
+//! Does not: send, store, wait or read a clock. It does not record bans: [`Fault::party_to_ban`] names the party, and
+//! the caller stores the ban durably before any observable action (S-3.15). It does not decide who votes or when a
+//! partial signature is released. It catches library panics only while peers' messages are being checked
+//! ([`Fault::Crashed`]).
 //!
 //! The sender of a message is an argument, taken from the authenticated channel (S-3.20). A sender named inside a
 //! message is never trusted. Every message carries a hash of the session, round, sender and receiver (S-3.19). Messages

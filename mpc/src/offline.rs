@@ -1,12 +1,12 @@
-//! The message-independent part of a signature: phases 1 to 3 of DKLs23 with the digest left at zero, or FROST's round of
-//! nonce commitments. All checks of DKLs23 happen here; what follows cannot lead to a ban.
+//! The message-independent part of a signature: phases 1 to 3 of DKLs23 with the digest left at zero, or FROST's round
+//! of nonce commitments. All checks of DKLs23 happen here; what follows cannot lead to a ban.
 
 pub(crate) mod dkls;
 pub(crate) mod frost;
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Taproot};
-use crate::machine::{Machine, Outgoing, Progress, PartyContext, Step};
+use crate::machine::{Machine, Outgoing, PartyContext, Progress, Step};
 use crate::session::SessionId;
 use crate::share::{KeyShare, Secret};
 use crate::wire::Kind;
@@ -55,7 +55,8 @@ impl Offline {
     /// Starts the protocol with the other members of `signers`. Returns the messages of round 1.
     ///
     /// # Errors
-    /// [`Misuse::NotASigner`] when the share's party is not in `signers`; [`Misuse::OtherKey`] when the set does not fit the key.
+    /// [`Misuse::NotASigner`] when the share's party is not in `signers`; [`Misuse::OtherKey`] when the set does not
+    /// fit the key.
     pub fn start<R: CryptoRng + ?Sized>(
         share: &KeyShare,
         signers: &SignerSet,

@@ -137,7 +137,8 @@ mod tests {
         let openings = BTreeMap::from([(me, [1; 32]), (other, [byte; 32])]);
         let commitments = openings.iter().map(|(party, seed)| (*party, vec![commitment(*party, seed)])).collect();
         let seeds = vec![Seed(Box::new(Zeroizing::new([1; 32])))];
-        let presigned = Presigned::from_batch(presignatures, Scheme::EcdsaSecp256k1, seeds, &commitments).unwrap().remove(0);
+        let presigned =
+            Presigned::from_batch(presignatures, Scheme::EcdsaSecp256k1, seeds, &commitments).unwrap().remove(0);
         let opened = presigned.open(&openings).unwrap().0.remove(0);
         let Material::Dkls(material) = &opened.material else { panic!("of another scheme") };
         (opened.binding, material.openings)

@@ -1,11 +1,12 @@
 //! New shares of an existing key, for the same nodes or others: one protocol for refresh, repair and reshare
 //! (`docs/adr/0021-one-protocol-for-new-shares.md`).
 //!
-//! Round 1 is verifiable secret redistribution (Desmedt and Jajodia 1997; Wong, Wang and Wing 2002), in `dealing`. FROST needs
-//! no more. For DKLs23 it takes the place of round 1 of key generation, whose rounds 2 and 3 then set up all OT anew.
+//! Round 1 is verifiable secret redistribution (Desmedt and Jajodia 1997; Wong, Wang and Wing 2002), in `dealing`.
+//! FROST needs no more. For DKLs23 it takes the place of round 1 of key generation, whose rounds 2 and 3 then set up
+//! all OT anew.
 //!
-//! No round echoes the dealers' commitments. They are in the transcript, and the new shares count only when all holders have
-//! signed one record.
+//! No round echoes the dealers' commitments. They are in the transcript, and the new shares count only when all holders
+//! have signed one record.
 
 mod dealing;
 
@@ -13,7 +14,7 @@ use crate::bare::BareShare;
 use crate::fault::{Fault, Misuse};
 use crate::frost::{self, Ed25519, Suite, Taproot};
 use crate::keygen::{KeygenOutput, dkls, output};
-use crate::machine::{RoundMessages, Machine, Messages, Outgoing, Progress, PartyContext, Step};
+use crate::machine::{Machine, Messages, Outgoing, PartyContext, Progress, RoundMessages, Step};
 use crate::session::SessionId;
 use crate::share::KeyShare;
 use crate::sharing::read_secret;
@@ -68,7 +69,8 @@ impl Reshare {
         if old.len() != plan.dealers.len() || old.len() < usize::from(plan.from.threshold.t()) {
             return Err(Fault::caller(Misuse::Count));
         }
-        if plan.dealers.get(&me).copied() != share.map(BareShare::party) || share.is_some_and(|s| !s.belongs_to(&plan.from))
+        if plan.dealers.get(&me).copied() != share.map(BareShare::party)
+            || share.is_some_and(|s| !s.belongs_to(&plan.from))
         {
             return Err(Fault::caller(Misuse::OtherKey));
         }
@@ -102,7 +104,12 @@ impl Reshare {
 }
 
 impl Round {
-    fn step(self, plan: &ResharePlan, ctx: &PartyContext, bodies: &RoundMessages) -> Result<Step<Self, KeygenOutput>, Fault> {
+    fn step(
+        self,
+        plan: &ResharePlan,
+        ctx: &PartyContext,
+        bodies: &RoundMessages,
+    ) -> Result<Step<Self, KeygenOutput>, Fault> {
         Ok(match (self, plan.from.scheme) {
             (Self::Dealings { own }, Scheme::Ed25519) => Step::Done(frost_share::<Ed25519>(plan, ctx, own, bodies)?),
             (Self::Dealings { own }, Scheme::Taproot) => Step::Done(frost_share::<Taproot>(plan, ctx, own, bodies)?),

@@ -1,5 +1,5 @@
-//! Shamir's sharing with Feldman's commitments, over the group of either FROST suite. ECDSA keys use the Taproot suite's
-//! arithmetic: the curve and the encodings are the same.
+//! Shamir's sharing with Feldman's commitments, over the group of either FROST suite. ECDSA keys use the Taproot
+//! suite's arithmetic: the curve and the encodings are the same.
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{RngCompat, Suite, identifier};
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tally_domain::PartyIndex;
 use zeroize::Zeroizing;
 
-type Field<C> = <<C as Ciphersuite>::Group  >::Field;
+type Field<C> = <<C as Ciphersuite>::Group as Group>::Field;
 
 /// A scalar that is wiped when dropped.
 pub(crate) type SecretScalar<C> = Zeroizing<SigningShare<C>>;

@@ -12,12 +12,12 @@ use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::facts::{Amount, Facts};
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{
-    Action, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Intent, KeyName, ApproverName, Purpose, RequestId,
-    Scheme, Tenant, UnixMillis,
+    Action, ApproverName, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Intent, KeyName, Purpose,
+    RequestId, Scheme, Tenant, UnixMillis,
 };
 use tally_policy::{
-    ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, charges,
-    decide_approved, approval_text,
+    ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, approval_text,
+    charges, decide_approved,
 };
 
 const RULES: usize = 100;
@@ -189,7 +189,9 @@ fn decision(c: &mut Criterion) {
     assert_eq!(full_decision(&bundle, &permitted), Decision::Permit { rule: "rule-99".into() });
     assert_eq!(full_decision(&bundle, &approved), Decision::Permit { rule: "rule-1".into() });
     assert!(matches!(full_decision(&bundle, &pending), Decision::NeedsApproval(needs) if needs[0].paths.len() == 10));
-    assert!(matches!(full_decision(&bundle, &denied), Decision::Deny(d) if d.near_misses.len() == 16 && d.errors.is_empty()));
+    assert!(
+        matches!(full_decision(&bundle, &denied), Decision::Deny(d) if d.near_misses.len() == 16 && d.errors.is_empty())
+    );
     for (name, incoming) in [("permit", &permitted), ("wait for approvals", &pending), ("deny", &denied)] {
         let verified = DecodedRequest::new(incoming);
         let decide = || decide_approved(&bundle, black_box(&verified.request()), &Approvals::none(), NOON);

@@ -1,13 +1,13 @@
 //! Determines which approvals are valid for a request, and whether they satisfy a rule (S-2.2 step 13).
 
-use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Approver, Quorum, missing};
+use crate::bundle::{APPROVALS_MAX, Approver, Bundle, DAY_MS, Quorum, missing};
 use crate::decide::ApprovalRequirement;
 use std::collections::BTreeSet;
 use tally_domain::approval::{Approval, BadApproval, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::passkey::ApproverKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ClientId, Digest, Edition, ApproverName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, Edition, RequestId, Tenant, UnixMillis};
 
 /// The maximum validity of an approval (S-2.2 step 4). A request that is still unsigned after a day needs new approval.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
@@ -186,8 +186,13 @@ impl Bundle {
     }
 
     /// Returns the eligible approvers for `needs` with their file-based keys. Excludes those who operate the client.
-    pub fn approvers(&self, needs: &[ApprovalRequirement], client: &ClientId) -> Vec<(ApproverName, Vec<VerifyingKey>)> {
-        let eligible = self.groups.approvers().filter(|(name, p)| self.needs_approver(needs, name) && !p.clients.contains(client));
+    pub fn approvers(
+        &self,
+        needs: &[ApprovalRequirement],
+        client: &ClientId,
+    ) -> Vec<(ApproverName, Vec<VerifyingKey>)> {
+        let eligible =
+            self.groups.approvers().filter(|(name, p)| self.needs_approver(needs, name) && !p.clients.contains(client));
         eligible.map(|(name, approver)| (name.clone(), approver.keys.clone())).collect()
     }
 

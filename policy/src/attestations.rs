@@ -66,7 +66,9 @@ impl fmt::Display for MissingAttestation {
 }
 
 /// For each of a bundle's risk providers, its valid attestation or the reason that there is none.
-pub(crate) struct VerifiedAttestations<'a>(BTreeMap<&'a RiskProviderName, (&'a RiskProvider, Result<Attestation, InvalidAttestation>)>);
+pub(crate) struct VerifiedAttestations<'a>(
+    BTreeMap<&'a RiskProviderName, (&'a RiskProvider, Result<Attestation, InvalidAttestation>)>,
+);
 
 impl<'a> VerifiedAttestations<'a> {
     pub(crate) fn at(bundle: &'a Bundle, attestations: Attestations<'_>, now: UnixMillis) -> Self {
@@ -122,9 +124,13 @@ impl<'a> VerifiedAttestations<'a> {
         let line = |(provider, attestation): &(&RiskProvider, Result<Attestation, _>)| {
             let attestation = attestation.as_ref().ok()?;
             let score = attestation.score.zip(provider.max_score).map(|(score, max)| format!("score {score} of {max}"));
-            let verdict = attestation.verdict.as_ref().filter(|_| !provider.verdicts.is_empty()).map(ToString::to_string);
+            let verdict =
+                attestation.verdict.as_ref().filter(|_| !provider.verdicts.is_empty()).map(ToString::to_string);
             let result = score.into_iter().chain(verdict).collect::<Vec<_>>().join(", ");
-            Some(format!("source {} says: {result} (model {}, until {})", attestation.source, attestation.model, attestation.expires_at))
+            Some(format!(
+                "source {} says: {result} (model {}, until {})",
+                attestation.source, attestation.model, attestation.expires_at
+            ))
         };
         self.0.values().filter_map(line).collect()
     }
@@ -138,10 +144,13 @@ fn verify_attestation(
 ) -> Result<Attestation, InvalidAttestation> {
     let attestation = match attestations {
         Attestations::None => return Err(InvalidAttestation::Absent),
-        Attestations::Assumed(all) => all.iter().find(|attestation| attestation.source == *name).ok_or(InvalidAttestation::Absent)?.clone(),
+        Attestations::Assumed(all) => {
+            all.iter().find(|attestation| attestation.source == *name).ok_or(InvalidAttestation::Absent)?.clone()
+        }
         Attestations::FromIntent(intent) => {
             let mut all = intent.statements.iter().filter_map(|e| Some((e, Attestation::claimed(e)?)));
-            let (envelope, attestation) = all.find(|(_, attestation)| attestation.source == *name).ok_or(InvalidAttestation::Absent)?;
+            let (envelope, attestation) =
+                all.find(|(_, attestation)| attestation.source == *name).ok_or(InvalidAttestation::Absent)?;
             if !is_signed_by(envelope, provider.keys.values()) {
                 return Err(InvalidAttestation::Signature);
             }
@@ -155,8 +164,8 @@ fn verify_attestation(
         return Err(InvalidAttestation::Model(attestation.model));
     }
     let has_score = provider.max_score.is_none_or(|max| attestation.score.is_some_and(|score| score <= max));
-    let has_verdict =
-        provider.verdicts.is_empty() || attestation.verdict.as_ref().is_some_and(|verdict| provider.verdicts.contains(verdict));
+    let has_verdict = provider.verdicts.is_empty()
+        || attestation.verdict.as_ref().is_some_and(|verdict| provider.verdicts.contains(verdict));
     if has_score && has_verdict { Ok(attestation) } else { Err(InvalidAttestation::Values) }
 }
 
@@ -186,7 +195,12 @@ impl Bundle {
     ///
     /// # Errors
     /// [`UnjustifiedPermit`].
-    pub fn audit_attestations(&self, rules: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, UnjustifiedPermit> {
+    pub fn audit_attestations(
+        &self,
+        rules: &str,
+        intent: &Intent,
+        at: UnixMillis,
+    ) -> Result<Vec<String>, UnjustifiedPermit> {
         if self.risk_providers.is_empty() {
             return Ok(Vec::new());
         }
@@ -209,13 +223,19 @@ impl Bundle {
 
     /// Looks for a contradiction of the permit, using a context that holds only attestations. A rule that reads another
     /// fact fails to evaluate and proves nothing. A rule that tests for another fact is skipped.
-    fn contradiction(&self, permit: &Rule, request: &Request, verified: &VerifiedAttestations<'_>) -> Option<UnjustifiedPermit> {
+    fn contradiction(
+        &self,
+        permit: &Rule,
+        request: &Request,
+        verified: &VerifiedAttestations<'_>,
+    ) -> Option<UnjustifiedPermit> {
         let is_missing = |record: &str| verified.is_missing(record);
         if let Some(condition) = self.rules.refuted_condition(permit, request, &self.entities, is_missing) {
             return Some(UnjustifiedPermit::Condition { rule: permit.id.clone(), condition: condition.into() });
         }
         let evaluation = self.rules.evaluate(request, &self.entities, is_missing);
-        let mut denying = evaluation.decided_by.iter().copied().chain(evaluation.missing_attestation.iter().map(|(rule, _)| *rule));
+        let mut denying =
+            evaluation.decided_by.iter().copied().chain(evaluation.missing_attestation.iter().map(|(rule, _)| *rule));
         let forbid = denying.find(|rule| rule.effect == Effect::Forbid && !rule.tests_presence())?;
         Some(UnjustifiedPermit::Forbidden { rule: forbid.id.clone() })
     }

@@ -7,48 +7,48 @@ mod assets;
 mod console;
 mod content;
 mod contracts;
-mod warnings;
+mod durations;
 mod groups;
 mod header;
 mod keys;
 mod limits;
 mod lists;
 mod networks;
-mod quorums;
 mod parse;
+mod quorums;
+mod risk_providers;
 mod roster;
 mod signed;
-mod risk_providers;
-mod durations;
+mod warnings;
 
 pub(crate) use abi::{Kind, Value};
-pub(crate) use address::{address_in, any_address, has_bad_checksum, address_problem, read_any as read_address};
-pub(crate) use assets::{Asset, Assets, AssetAmount};
+pub(crate) use address::{address_in, address_problem, any_address, has_bad_checksum, read_any as read_address};
+pub(crate) use assets::{Asset, AssetAmount, Assets};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use warnings::Warnings;
-pub(crate) use groups::{Groups, Approver};
+pub(crate) use durations::DAY_MS;
+pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
-pub(crate) use limits::{GroupBy, Limit, Cap, Scope, exact_units, numbers as limit_numbers};
+pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
 pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban};
 pub(crate) use networks::{KeyNetwork, Networks};
-pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use parse::{
-    NAME_FORM, Source, is_invisible, confusable_in_line, confusable_character, valid_name, text as file_text, toml as read_toml,
+    NAME_FORM, Source, confusable_character, confusable_in_line, is_invisible, text as file_text, toml as read_toml,
+    valid_name,
 };
-pub(crate) use risk_providers::{RiskProviders, RiskProvider};
-pub(crate) use durations::DAY_MS;
+pub(crate) use quorums::{missing, parse as parse_quorums};
+pub(crate) use risk_providers::{RiskProvider, RiskProviders};
+pub(crate) use warnings::Warnings;
 
 pub use admins::Admins;
 pub use console::{Console, EnrolledPasskey, Screen, UserAccess, View};
+pub use durations::format_duration as span_words;
 pub use header::{
-    BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX,
-    Validity,
+    BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
 };
 pub use limits::LIMITS_MAX;
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
 pub use signed::{SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
-pub use durations::format_duration as span_words;
 
 use crate::accounts::AccountIndex;
 use crate::error::BundleError;
@@ -213,7 +213,11 @@ impl Bundle {
     /// How much of an asset an allowance lets the spender move, as the bundle counts it.
     pub(crate) fn allowance_amount(&self, chain: &str, allowance: &Allowance) -> Option<AssetAmount<'_>> {
         let resolved = self.assets.resolve_allowance(chain, allowance)?;
-        Some(if self.revokes(chain, allowance) { AssetAmount { amount: Amount::from(0), ..resolved } } else { resolved })
+        Some(if self.revokes(chain, allowance) {
+            AssetAmount { amount: Amount::from(0), ..resolved }
+        } else {
+            resolved
+        })
     }
 
     /// Whether this revokes the allowance for one NFT (ERC-721, `approve`: "The zero address indicates there is no

@@ -8,15 +8,15 @@ pub use mutate::{Threshold, untested_thresholds};
 pub(crate) use read::name_of;
 
 use crate::approvals::Approvals;
+use crate::attestations::Attestations;
 use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
 use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
 use crate::error::BundleError;
-use crate::attestations::Attestations;
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;
-use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
+use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::source::Attestation;
 use tally_domain::{ClientId, KeyName, Reason, UnixMillis};
 

@@ -1,15 +1,15 @@
 //! Computes the exact amount that a request is charged on each matching velocity limit.
 
-use crate::bundle::{Bundle, GroupBy, CALLS, AssetAmount, Limit, ListEntry, Cap, Scope};
+use crate::bundle::{AssetAmount, Bundle, CALLS, Cap, GroupBy, Limit, ListEntry, Scope};
 use crate::decide::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
-use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
 use tally_domain::facts::{
     Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
     TransactionFacts, TypedDataFacts,
 };
 use tally_domain::ports::store::NamedBucket;
-use tally_domain::{Account, Action, Charge, Digest, Edition, LimitId, BucketId};
+use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
+use tally_domain::{Account, Action, BucketId, Charge, Digest, Edition, LimitId};
 
 /// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +22,8 @@ pub enum OverLimit {
     },
     /// The amount that the request moves is not known.
     #[error(
-        "limit `{limit}` counts amounts, and what the request moves is not known; a limit for action `sign` alone would not match"
+        "limit `{limit}` counts amounts, and what the request moves is not known; a limit for action `sign` alone \
+         would not match"
     )]
     Unknown {
         /// The limit.
@@ -152,7 +153,12 @@ fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<
     };
     let mut activities = vec![Activity { action: CALLS, outflow: unknown }];
     if call.value != Amount::from(0) {
-        activities.push(asset_activity("sign", bundle.assets.resolve(&opaque.chain, &AssetRef::Native, call.value), to, to));
+        activities.push(asset_activity(
+            "sign",
+            bundle.assets.resolve(&opaque.chain, &AssetRef::Native, call.value),
+            to,
+            to,
+        ));
     }
     activities
 }
@@ -160,17 +166,19 @@ fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<
 /// Returns the outflows of a Bitcoin or Solana transaction. A transaction that pays nobody counts as one request.
 fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>> {
     let counted = |asset, units: u64| bundle.assets.resolve(spend.network.chain(), asset, u128::from(units).into());
-    let paid = spend
-        .payouts
-        .iter()
-        .map(|one| asset_activity("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to)));
+    let paid = spend.payouts.iter().map(|one| {
+        asset_activity("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to))
+    });
     let fee = match counted(&AssetRef::Native, spend.fee) {
-        Some(AssetAmount { asset, amount, .. }) => {
-            Activity { action: "sign", outflow: Outflow::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount } }
-        }
+        Some(AssetAmount { asset, amount, .. }) => Activity {
+            action: "sign",
+            outflow: Outflow::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount },
+        },
         None => asset_activity("sign", None, "", ""),
     };
-    paid.chain(spend.payouts.is_empty().then_some(Activity { action: "sign", outflow: Outflow::Nothing })).chain([fee]).collect()
+    paid.chain(spend.payouts.is_empty().then_some(Activity { action: "sign", outflow: Outflow::Nothing }))
+        .chain([fee])
+        .collect()
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
@@ -231,7 +239,12 @@ fn from_allowance<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance)
 
 /// A movement of an asset to `to`. If the bundle does not know the asset, the movement is opaque, and goes to the
 /// asset's contract.
-fn asset_activity<'a>(action: &'static str, counted: Option<AssetAmount<'a>>, to: &'a str, contract: &'a str) -> Activity<'a> {
+fn asset_activity<'a>(
+    action: &'static str,
+    counted: Option<AssetAmount<'a>>,
+    to: &'a str,
+    contract: &'a str,
+) -> Activity<'a> {
     match counted {
         Some(AssetAmount { asset, amount, .. }) => {
             let outflow = Outflow::Asset { symbol: &asset.symbol, decimals: asset.decimals, amount, to };
@@ -328,7 +341,11 @@ fn bucket(limit: &Limit, request: &DecisionRequest<'_>, activity: &Activity<'_>)
 }
 
 /// The fields that a limit counts separately by, with their values for one movement.
-fn bucket_key<'a>(limit: &Limit, request: &DecisionRequest<'a>, activity: &Activity<'a>) -> Vec<(&'static str, &'a str)> {
+fn bucket_key<'a>(
+    limit: &Limit,
+    request: &DecisionRequest<'a>,
+    activity: &Activity<'a>,
+) -> Vec<(&'static str, &'a str)> {
     let value = |by: &GroupBy| match (by, &activity.outflow) {
         (GroupBy::Key, Outflow::Cards(_)) => "",
         (GroupBy::Key, _) => request.subject(),
@@ -338,7 +355,10 @@ fn bucket_key<'a>(limit: &Limit, request: &DecisionRequest<'a>, activity: &Activ
         (GroupBy::Asset, Outflow::Asset { symbol, .. } | Outflow::Fee { symbol, .. }) => symbol,
         (GroupBy::To, Outflow::Asset { to, .. } | Outflow::Unknown { to }) => to,
         (GroupBy::Domain, _) => "",
-        (GroupBy::Asset | GroupBy::To, Outflow::Nothing | Outflow::Cards(_) | Outflow::Unknown { .. } | Outflow::Fee { .. }) => "",
+        (
+            GroupBy::Asset | GroupBy::To,
+            Outflow::Nothing | Outflow::Cards(_) | Outflow::Unknown { .. } | Outflow::Fee { .. },
+        ) => "",
     };
     limit.by.iter().map(|by| (by.as_str(), value(by))).collect()
 }

@@ -28,5 +28,7 @@ fn cluster_wide_actions(rule: &Rule) -> impl Iterator<Item = &'static str> {
         Some(ActionConstraint::In(actions)) => actions.iter().map(|a| a.id().unescaped().to_owned()).collect(),
         Some(ActionConstraint::Any) | None => Vec::new(),
     };
-    CLUSTER_WIDE_ACTIONS.into_iter().filter(move |action| any_resource && !checks_scope && named.iter().any(|name| name == action))
+    CLUSTER_WIDE_ACTIONS
+        .into_iter()
+        .filter(move |action| any_resource && !checks_scope && named.iter().any(|name| name == action))
 }

@@ -4,10 +4,10 @@ mod allowance;
 mod call;
 mod exact;
 mod payment;
+mod pending;
 mod records;
 mod spend;
 mod token;
-mod pending;
 mod wrap;
 
 pub use pending::{ApprovalPath, ApprovalRequirement};
@@ -16,20 +16,20 @@ pub(crate) use exact::FIELDS as EXACT_FIELDS;
 
 use crate::amount::whole_units;
 use crate::approvals::Approvals;
+use crate::attestations::{Attestations, MissingAttestation, VerifiedAttestations};
 use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
 use crate::rules::Effect;
-use crate::attestations::{VerifiedAttestations, MissingAttestation, Attestations};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
 use exact::ExactFields;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
 use tally_domain::key::change::ChangeFacts;
-use tally_domain::key::end::{KeyRetirement, KeyFacts};
+use tally_domain::key::end::{KeyFacts, KeyRetirement};
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{
-    ClientId, Edition, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, ApproverName,
+    ApproverName, ClientId, Edition, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network,
     Reason, Scope, UnixMillis, WrapFacts,
 };
 
@@ -65,7 +65,8 @@ pub struct Denial {
     pub action: Option<String>,
     /// Rules that forbid it.
     pub forbidden_by: Vec<String>,
-    /// Permits that are for this client, action and key, with the first condition that does not hold; the nearest first.
+    /// Permits that are for this client, action and key, with the first condition that does not hold; the nearest
+    /// first.
     pub near_misses: Vec<NearMiss>,
     /// Rules that could not be evaluated, or facts that rules cannot express.
     pub errors: Vec<String>,
@@ -187,8 +188,8 @@ pub fn decide_approved(
             ..Denial::with_reason(Reason::VelocityLimit)
         }),
         (Decision::NeedsApproval(_), Ok(_)) if is_too_long_to_show(bundle, request) => deny_with_error(format!(
-            "persons must approve this message, and see all of one up to {MESSAGE_DISPLAY_MAX_BYTES} bytes: sign a short text with \
-             its SHA-256 instead"
+            "persons must approve this message, and see all of one up to {MESSAGE_DISPLAY_MAX_BYTES} bytes: sign a \
+             short text with its SHA-256 instead"
         )),
         (decision, Ok(_)) => decision,
     }
@@ -206,7 +207,8 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
     let is_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
     let attestations = VerifiedAttestations::at(bundle, request.attestations, now);
-    let evaluator = Evaluator { bundle, client: request.client, key: request.subject(), is_domain, approvals, attestations, now };
+    let evaluator =
+        Evaluator { bundle, client: request.client, key: request.subject(), is_domain, approvals, attestations, now };
     if let PolicyAction::Sign(facts) = request.action
         && let Err(denied) = evaluator.check_network(facts)
     {
@@ -313,8 +315,8 @@ impl Evaluator<'_> {
             Some(Ok(call)) => return self.call(&call),
             Some(Err(why)) => why,
             None if facts.call.is_some() => format!(
-                "{}, and contracts.toml does not name {} on {}: add the contract there with its ABI, which has this function, \
-                 and a rule for the call",
+                "{}, and contracts.toml does not name {} on {}: add the contract there with its ABI, which has this \
+                 function, and a rule for the call",
                 facts.description, facts.to, facts.chain
             ),
             None => facts.description.clone(),

@@ -5,7 +5,8 @@
 //! deny-list. Removing access is also restrictive: a client or one of its TLS keys or groups, an approver or admin or
 //! one of their keys, a risk provider's key or model, and a console URL or view.
 //!
-//! Every other change is permissive. So is a change that may remove a client's right to freeze or veto ([`RevokedRight`]).
+//! Every other change is permissive. So is a change that may remove a client's right to freeze or veto
+//! ([`RevokedRight`]).
 
 mod clients;
 mod console;
@@ -15,8 +16,8 @@ mod name_use;
 mod nodes;
 mod people;
 mod protective_rights;
-mod static_match;
 mod rules;
+mod static_match;
 
 pub use nodes::node_change;
 pub use protective_rights::RevokedRight;
@@ -90,7 +91,10 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     }
     if old.edition() != new.edition() {
         let (from, to) = (old.edition(), new.edition());
-        let description = format!("the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and displayed");
+        let description = format!(
+            "the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and \
+             displayed"
+        );
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
     }
     all
@@ -105,7 +109,8 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let [before, after] =
             [old, new].map(|bundle| bundle.networks.get(key).map_or_else(unnamed, ToString::to_string));
         let description = format!("the network or network settings of key {key} have changed");
-        (before != after).then(|| Change::new(Direction::Permissive, NETWORKS, key, description).with(Some(before), Some(after)))
+        (before != after)
+            .then(|| Change::new(Direction::Permissive, NETWORKS, key, description).with(Some(before), Some(after)))
     };
     keys.into_iter().filter_map(change).collect()
 }
@@ -120,10 +125,17 @@ fn risk_providers(old: &Bundle, new: &Bundle) -> Vec<Change> {
             _ if before == after => return None,
             (None, _) => (Direction::Restrictive, "is added"),
             (_, None) => (Direction::Restrictive, "is removed"),
-            (Some(before), Some(after)) if after.is_subset_of(before) => (Direction::Restrictive, "has fewer keys or models"),
+            (Some(before), Some(after)) if after.is_subset_of(before) => {
+                (Direction::Restrictive, "has fewer keys or models")
+            }
             (Some(_), Some(_)) => (Direction::Permissive, "has different keys, models, scores or verdicts"),
         };
-        let change = Change::new(direction, SOURCES, RiskProviderName::as_str(name), format!("risk provider {name} {description}"));
+        let change = Change::new(
+            direction,
+            SOURCES,
+            RiskProviderName::as_str(name),
+            format!("risk provider {name} {description}"),
+        );
         Some(change.with(before.map(ToString::to_string), after.map(ToString::to_string)))
     };
     names.into_iter().filter_map(change).collect()
@@ -145,8 +157,11 @@ pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
 /// Whether the only time-locked changes are those that remove this client's freeze or veto rights. The client may not
 /// veto them. Otherwise a thief of its keys could keep those rights forever.
 pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
-    let is_own_right = |change: &Change| change.only_revokes_protection() && change.revokes.iter().all(|right| right.client == *client);
-    !is_restrictive(changes) && changes.iter().all(|change| change.direction == Direction::Restrictive || is_own_right(change))
+    let is_own_right = |change: &Change| {
+        change.only_revokes_protection() && change.revokes.iter().all(|right| right.client == *client)
+    };
+    !is_restrictive(changes)
+        && changes.iter().all(|change| change.direction == Direction::Restrictive || is_own_right(change))
 }
 
 impl Change {

@@ -3,7 +3,7 @@
 use crate::bundle::{Bundle, ListEntry};
 use crate::summary::sanitize;
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, ApproverName};
+use tally_domain::{ApproverName, ClientId};
 
 /// Characters at each end of an address that wallets show and people compare.
 const ENDS_CHARS: usize = 4;
@@ -48,7 +48,8 @@ impl Bundle {
 
     /// The entries of all lists that have one of these [likenesses](likeness).
     pub fn listed_lookalikes(&self, lookalike_keys: &BTreeSet<String>) -> Vec<Payee> {
-        let is_lookalike = |entry: &&ListEntry| lookalike_key(entry.as_str()).is_some_and(|own| lookalike_keys.contains(&own));
+        let is_lookalike =
+            |entry: &&ListEntry| lookalike_key(entry.as_str()).is_some_and(|own| lookalike_keys.contains(&own));
         self.lists.values().flatten().filter(is_lookalike).map(|entry| self.payee(entry)).collect()
     }
 
@@ -59,12 +60,13 @@ impl Bundle {
     /// All approvers and console users, sorted by name.
     pub fn approver_summaries(&self) -> Vec<ApproverSummary> {
         let approvers = self.groups.approvers();
-        approvers.map(|(name, approver)| ApproverSummary {
-            name: name.clone(),
-            groups: self.groups.groups_of(name),
-            clients: approver.clients.clone(),
-        })
-        .collect()
+        approvers
+            .map(|(name, approver)| ApproverSummary {
+                name: name.clone(),
+                groups: self.groups.groups_of(name),
+                clients: approver.clients.clone(),
+            })
+            .collect()
     }
 
     /// The conditions of a rule, in its author's words.

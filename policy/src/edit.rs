@@ -54,7 +54,10 @@ impl Edit {
             Self::RemovePerson { name } => remove_approver(&mut files, name)?,
             Self::Version { version } => change(&mut files, BUNDLE, |text| {
                 let fields: Fields = toml::from_str(text).unwrap_or_default();
-                fields.get("version").map(|old| replaced(text, old, version)).ok_or_else(|| not_found("field", "version"))
+                fields
+                    .get("version")
+                    .map(|old| replaced(text, old, version))
+                    .ok_or_else(|| not_found("field", "version"))
             })?,
         }
         Ok(files)
@@ -115,9 +118,9 @@ fn set_limit(text: &str, id: &str, max: &str) -> Result<String, Problem> {
 
 fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<(), BundleError> {
     let entry = format!("{}\n", entry.trim());
-    let approver = fields_of(&entry, "passkey").and_then(|fields| valid_name(fields.get("person")?.get_ref().as_str()?));
-    let message =
-        "paste exactly one [[passkey]] entry, unchanged from the passkey enrolment page".into();
+    let approver =
+        fields_of(&entry, "passkey").and_then(|fields| valid_name(fields.get("person")?.get_ref().as_str()?));
+    let message = "paste exactly one [[passkey]] entry, unchanged from the passkey enrolment page".into();
     let approver = approver.ok_or(BundleError::in_file(CONSOLE, Problem::Toml { message }))?;
     change(files, CONSOLE, |text| Ok(appended(text, &format!("\n{entry}"))))?;
     change(files, GROUPS, |text| {

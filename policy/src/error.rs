@@ -1,10 +1,10 @@
 //! Bundle errors, each with a location, a cause and a remedy.
 
-mod verify;
 mod problem;
+mod verify;
 
-pub use verify::BundleVerifyError;
 pub use problem::Problem;
+pub use verify::BundleVerifyError;
 
 use std::fmt;
 

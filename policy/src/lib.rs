@@ -25,47 +25,50 @@
 mod accounts;
 mod amount;
 mod approvals;
+mod attestations;
 mod bundle;
 mod cases;
 mod charges;
+mod cluster_wide;
 mod decide;
 mod diff;
+mod display;
 mod edit;
 mod error;
 mod example;
-mod display;
 mod limit_summary;
 mod payouts;
 mod rules;
-mod attestations;
 mod summary;
-mod cluster_wide;
 mod unsatisfiable;
 mod vocabulary;
 
 pub use approvals::{APPROVAL_VALIDITY_MAX_MS, ApprovalSubject, Approvals, InvalidApproval, check_approval};
+pub use attestations::{Attestations, InvalidAttestation, MissingAttestation, UnjustifiedPermit};
 pub use bundle::{
-    APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX,
-    TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Quorum, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, Trust,
-    VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity, earlier_entry, read_roster, span_words, with_nodes,
-    with_nodes_and_voting,
+    APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, Quorum,
+    SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS,
+    VERSION_STEP_MAX, Validity, earlier_entry, read_roster, span_words, with_nodes, with_nodes_and_voting,
 };
 pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, Threshold, untested_thresholds};
-pub use charges::{OverLimit, charges, single_use_id, buckets};
+pub use charges::{OverLimit, buckets, charges, single_use_id};
 pub use decide::{
-    ApprovalPath, Decision, DecisionRequest, Denial, NEAR_MISSES_MAX, NearMiss, ApprovalRequirement, PolicyAction, decide,
-    decide_approved,
+    ApprovalPath, ApprovalRequirement, Decision, DecisionRequest, Denial, NEAR_MISSES_MAX, NearMiss, PolicyAction,
+    decide, decide_approved,
 };
-pub use diff::{Change, Direction, RevokedRight, changes, node_change, revokes_only_from, was_restrictive_in_0_1, is_restrictive};
+pub use diff::{
+    Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from, was_restrictive_in_0_1,
+};
+pub use display::{ApproverSummary, Payee, lookalike_key};
 pub use edit::Edit;
 pub use error::{BundleError, BundleVerifyError, Problem, SourceLocation};
 pub use example::EXAMPLE;
-pub use display::{Payee, ApproverSummary, lookalike_key};
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, payouts};
 pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
-pub use attestations::{MissingAttestation, Attestations, UnjustifiedPermit, InvalidAttestation};
-pub use summary::{MESSAGE_DISPLAY_MAX_BYTES, ApprovalText, ClientText, approval_text, approval_text_with, summary, summary_digest};
+pub use summary::{
+    ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,
+};
 pub use unsatisfiable::UnsatisfiableQuorum;
 pub use vocabulary::SCHEMA;

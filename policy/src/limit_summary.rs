@@ -1,6 +1,6 @@
 //! Velocity limits, prepared for display.
 
-use crate::bundle::{Bundle, GroupBy, Limit, Cap};
+use crate::bundle::{Bundle, Cap, GroupBy, Limit};
 use tally_domain::LimitId;
 
 /// A limit of a bundle.

@@ -1,6 +1,7 @@
 //! Loads `policy.cedar`. Each rule must validate against the schema, contain nothing that would be ignored, and refer
 //! only to names that exist.
 
+pub(crate) mod canonical;
 mod comparisons;
 mod conditions;
 mod contradictions;
@@ -8,16 +9,17 @@ mod key_lifecycle;
 mod literals;
 mod ranges;
 mod references;
+mod risk_providers;
 mod scopes;
 mod source;
-mod risk_providers;
-pub(crate) mod canonical;
 
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
 pub(crate) use source::numbers as rule_numbers;
 
-use crate::bundle::{Groups, NAME_FORM, Quorum, is_call, confusable_in_line, confusable_character, parse_quorums, valid_name};
+use crate::bundle::{
+    Groups, NAME_FORM, Quorum, confusable_character, confusable_in_line, is_call, parse_quorums, valid_name,
+};
 use crate::error::{BundleError, Problem};
 use cedar_policy::ffi::DetailedError;
 use cedar_policy::{
@@ -135,13 +137,19 @@ struct ParsedRule<'a> {
 }
 
 impl Rules {
-    pub(crate) fn load(name: &str, text: &str, schema: &Schema, definitions: &Definitions<'_>) -> Result<Self, BundleError> {
+    pub(crate) fn load(
+        name: &str,
+        text: &str,
+        schema: &Schema,
+        definitions: &Definitions<'_>,
+    ) -> Result<Self, BundleError> {
         let file = File { name, text };
         let tokens = source::tokens(text);
         let rule_tokens = source::rules(&tokens);
         check_sizes(&file, &rule_tokens)?;
         check_syntax(&file, &tokens, rule_tokens.len())?;
-        let drafts = rule_tokens.into_iter().map(|p| draft(&file, definitions.approvers, p)).collect::<Result<Vec<_>, _>>()?;
+        let drafts =
+            rule_tokens.into_iter().map(|p| draft(&file, definitions.approvers, p)).collect::<Result<Vec<_>, _>>()?;
         let mut ids = BTreeSet::new();
         let mut policies = PolicySet::new();
         for d in &drafts {
@@ -190,11 +198,17 @@ impl Rules {
 
     /// Evaluates the rules, with the same result as [`cedar_policy::Authorizer`] on the whole set: deny by default, and
     /// a forbid wins. `is_missing` identifies the records of risk providers whose attestation is missing.
-    pub(crate) fn evaluate(&self, request: &Request, entities: &Entities, is_missing: impl Fn(&str) -> bool) -> Evaluation<'_> {
+    pub(crate) fn evaluate(
+        &self,
+        request: &Request,
+        entities: &Entities,
+        is_missing: impl Fn(&str) -> bool,
+    ) -> Evaluation<'_> {
         let matched = self.scopes.evaluate(request, entities);
         let (unattested, others): (Vec<_>, Vec<_>) =
             matched.failed.into_iter().partition(|failed| failed.missing_attribute.as_deref().is_some_and(&is_missing));
-        let provider_of = |rule: &Rule| unattested.iter().find(|failed| failed.rule == rule.id)?.missing_attribute.clone();
+        let provider_of =
+            |rule: &Rule| unattested.iter().find(|failed| failed.rule == rule.id)?.missing_attribute.clone();
         let missing_attestation = self.list.iter().filter_map(|rule| Some((rule, provider_of(rule)?))).collect();
         let mut errors: Vec<_> = others.into_iter().map(|failed| failed.message).collect();
         errors.sort();
@@ -221,7 +235,12 @@ impl Rules {
 
     /// Returns (rule, first failed condition) for every permit whose scope matches. Permits that met more conditions
     /// before the failed one come first.
-    pub(crate) fn near_misses(&self, evaluation: &Evaluation<'_>, request: &Request, entities: &Entities) -> Vec<(&str, &str)> {
+    pub(crate) fn near_misses(
+        &self,
+        evaluation: &Evaluation<'_>,
+        request: &Request,
+        entities: &Entities,
+    ) -> Vec<(&str, &str)> {
         let mut cache = self.conditions.for_request(request, entities);
         let near = self.list.iter().filter(|r| r.effect == Effect::Permit && evaluation.scopes.contains(&r.scope));
         let mut misses: Vec<_> = near
@@ -379,8 +398,8 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
 }
 
 /// Returns an action of the permit that cannot wait for approval, if there is one. A request to sign, to reveal, or to
-/// retire, destroy or reshare a key fully describes the operation, so it can run later. Other requests run while the client is
-/// connected, or not at all.
+/// retire, destroy or reshare a key fully describes the operation, so it can run later. Other requests run while the
+/// client is connected, or not at all.
 fn unapprovable_action(policy: &Policy) -> Option<String> {
     let actions = match policy.action_constraint() {
         ActionConstraint::Any => Vec::new(),
@@ -415,7 +434,11 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedR
     }
 }
 
-fn check_references(file: &File<'_>, definitions: &Definitions<'_>, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
+fn check_references(
+    file: &File<'_>,
+    definitions: &Definitions<'_>,
+    drafts: &[ParsedRule<'_>],
+) -> Result<(), BundleError> {
     let json = |draft: &ParsedRule<'_>| {
         draft.policy.to_json().map_err(|_| file.error(draft.start, Problem::Internal { what: "rule as JSON" }))
     };
@@ -427,7 +450,10 @@ fn check_references(file: &File<'_>, definitions: &Definitions<'_>, drafts: &[Pa
             let at = source::literal(draft.tokens, &finding.literal).unwrap_or(draft.start);
             // A name with such a character looks like one that exists.
             let confusable = confusable_character(&finding.literal).filter(|_| finding.error_since.is_some());
-            let error = file.error(at, confusable.map_or(finding.problem, |(_, character)| Problem::ConfusableCharacter { character }));
+            let error = file.error(
+                at,
+                confusable.map_or(finding.problem, |(_, character)| Problem::ConfusableCharacter { character }),
+            );
             match finding.error_since {
                 Some(Edition::One) => return Err(error),
                 Some(_) => definitions.warnings.error_or_warn(error)?,

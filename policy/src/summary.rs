@@ -3,15 +3,15 @@
 
 mod allowance;
 mod call;
+mod client_text;
 mod safe;
 mod spend;
-mod client_text;
 
-pub use client_text::{MESSAGE_DISPLAY_MAX_BYTES, ClientText};
+pub use client_text::{ClientText, MESSAGE_DISPLAY_MAX_BYTES};
 
+use crate::attestations::VerifiedAttestations;
 use crate::bundle::Bundle;
 use crate::decide::{DecisionRequest, PolicyAction};
-use crate::attestations::VerifiedAttestations;
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
@@ -35,7 +35,11 @@ pub fn approval_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> Approval
 }
 
 /// Returns a request's summary, including the client-supplied text from edition 2 on.
-pub fn approval_text_with(bundle: &Bundle, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> ApprovalText {
+pub fn approval_text_with(
+    bundle: &Bundle,
+    request: &DecisionRequest<'_>,
+    client_text: &ClientText<'_>,
+) -> ApprovalText {
     let (client, key) = (request.client, request.key);
     let mut text = match request.action {
         PolicyAction::Sign(facts) => {
@@ -205,14 +209,15 @@ fn on_behalf(other: Option<&OnBehalf>) -> String {
     let Some(OnBehalf { account, signer }) = other else { return String::new() };
     let (account, signer) = (sanitize(account), sanitize(signer));
     format!(
-        "; NOT THIS KEY'S ACCOUNT: it is for {account}, and this key's address is {signer}. The signature is worth nothing \
-         unless {account} is a contract that accepts this key (EIP-1271)"
+        "; NOT THIS KEY'S ACCOUNT: it is for {account}, and this key's address is {signer}. The signature is worth \
+         nothing unless {account} is a contract that accepts this key (EIP-1271)"
     )
 }
 
 fn payment_file(bundle: &Bundle, p: &PaymentFacts) -> String {
     let (count, total) = (p.count(), p.currency.format_amount(&p.total));
-    let mut text = format!("payment file {} of {count} transfers, {total} {} in all", sanitize(&p.message_id), p.currency);
+    let mut text =
+        format!("payment file {} of {count} transfers, {total} {} in all", sanitize(&p.message_id), p.currency);
     for block in &p.blocks {
         for t in &block.transfers {
             let amount = p.currency.format_amount(&t.amount);

@@ -6,7 +6,7 @@ use crate::bundle::{Bundle, Quorum};
 use crate::rules::Rule;
 use cedar_policy::{EntityUid, Policy, PrincipalConstraint};
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, ApproverName};
+use tally_domain::{ApproverName, ClientId};
 
 /// A permit that a client can never use, whoever approves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,9 @@ impl Bundle {
     /// considered, so a rule is reported even if its conditions exclude the client.
     pub fn unsatisfiable_quorums(&self) -> Vec<UnsatisfiableQuorum> {
         let with_approvals = self.full_rules().iter().filter(|rule| !rule.approvals.is_empty());
-        with_approvals.flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unsatisfiable_for(rule, client))).collect()
+        with_approvals
+            .flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unsatisfiable_for(rule, client)))
+            .collect()
     }
 
     fn unsatisfiable_for(&self, rule: &Rule, client: &ClientId) -> Vec<UnsatisfiableQuorum> {

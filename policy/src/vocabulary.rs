@@ -2,7 +2,7 @@
 
 mod fields;
 
-pub(crate) use fields::{Form, ALLOWANCE_METHODS, TRANSFER_METHODS, SERVICES, TYPES, form_of};
+pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, form_of};
 
 use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
 use crate::error::Problem;
@@ -24,8 +24,8 @@ const FIRST_NON_SIGNING_ACTION: &str = "action \"create_key\"";
 /// The field that every context has.
 const NOW: &str = "now: Now";
 
-/// The methods that facts have: functions that are called, and types of typed data. `transfer` is for native coins, too.
-/// Coins that are sent along with a call have the method of the call.
+/// The methods that facts have: functions that are called, and types of typed data. `transfer` is for native coins,
+/// too. Coins that are sent along with a call have the method of the call.
 pub(crate) const METHODS: &[&str] = &[
     "transfer",
     CANCEL_NONCE,
@@ -81,7 +81,8 @@ impl Vocabulary {
         let internal = |what| Problem::Internal { what };
         let (signing, others) = SCHEMA.split_once(FIRST_NON_SIGNING_ACTION).ok_or(internal("schema"))?;
         let text = |optional: &str| {
-            let records = providers.iter().map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
+            let records =
+                providers.iter().map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
             let fields = records.collect::<String>() + NOW;
             let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
             format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")

@@ -50,7 +50,8 @@ fn no_message_has_a_map_or_a_float() {
     }
 }
 
-/// Nodes refuse an intent whose encoding is not the one that this code makes: ascending fields, packed path, no defaults.
+/// Nodes refuse an intent whose encoding is not the one that this code makes: ascending fields, packed path, no
+/// defaults.
 #[test]
 fn an_intent_body_has_the_canonical_encoding() {
     let body = v1::IntentBody { tenant: "a".into(), action: 1, path: vec![0, 300], ..Default::default() };

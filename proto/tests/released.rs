@@ -90,8 +90,9 @@ fn released_contract_has_no_breaking_changes() {
     }
 }
 
-/// Fields of signed bodies that the newest release does not know, such as `"tally.v1.IntentBody field 19"`. A node refuses
-/// a signed body with an unknown field, so a new field may be written only under an edition that every node reads.
+/// Fields of signed bodies that the newest release does not know, such as `"tally.v1.IntentBody field 19"`. A node
+/// refuses a signed body with an unknown field, so a new field may be written only under an edition that every node
+/// reads.
 const NEW_IN_SIGNED_BODIES: &[&str] = &[];
 
 #[test]

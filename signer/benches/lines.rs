@@ -8,9 +8,9 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::convert::Infallible;
 use std::hint::black_box;
-use tally_domain::reservation::{Claimant, BucketLedger, horizon_ms};
-use tally_domain::{Charge, Digest, Interval, LimitId, BucketReservation, BucketId, RequestId, Tenant, UnixMillis};
-use tally_signer::reservations::{Partition, BucketSearch, FreeBudget, BudgetSearch, find_conflict};
+use tally_domain::reservation::{BucketLedger, Claimant, horizon_ms};
+use tally_domain::{BucketId, BucketReservation, Charge, Digest, Interval, LimitId, RequestId, Tenant, UnixMillis};
+use tally_signer::reservations::{BucketSearch, BudgetSearch, FreeBudget, Partition, find_conflict};
 
 const RESERVATION_COUNTS: [u32; 3] = [100, 10_000, 100_000];
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);

@@ -11,20 +11,20 @@ pub use checks::check_sign_times;
 pub(crate) use checks::{check_bundle_version, check_short_validity, check_times, expect_action};
 pub use create::admit_create;
 
-use crate::approval::{PermittedBy, ApprovalQuery};
-use crate::reservations;
+use crate::approval::{ApprovalQuery, PermittedBy};
 use crate::freeze::Freezes;
+use crate::reservations;
 use std::sync::Arc;
 use tally_audit::event::Verdict;
 use tally_chains::{Decoded, Jobs};
-use tally_domain::reservation::Claimant;
 use tally_domain::dsse::{self, Envelope};
 use tally_domain::facts::Facts;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::reason::Cause;
+use tally_domain::reservation::Claimant;
 use tally_domain::{Action, Charge, Digest, Edition, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
-use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, ApprovalRequirement};
+use tally_policy::{ApprovalRequirement, Bundle, Decision, NEAR_MISSES_MAX};
 use tally_tokenization::plaintext::field_with_pan;
 
 /// An intent from a known client, whose signature has been verified over the received bytes. The policy has not been
@@ -205,7 +205,10 @@ pub fn subject(verified: VerifiedIntent, key: Option<(&KeyRecord, KeyState)>) ->
 
 /// The key, if the intent names it and the intent's tenant owns it. Another tenant's key is refused as if it did not
 /// exist.
-fn owned_key<'a>(intent: &Intent, key: Option<(&'a KeyRecord, KeyState)>) -> Result<(&'a KeyRecord, KeyState), Refusal> {
+fn owned_key<'a>(
+    intent: &Intent,
+    key: Option<(&'a KeyRecord, KeyState)>,
+) -> Result<(&'a KeyRecord, KeyState), Refusal> {
     let owned_key = key.filter(|(record, _)| record.tenant == intent.tenant && record.name == intent.key);
     owned_key.ok_or_else(|| Reason::KeyNotFound.into())
 }

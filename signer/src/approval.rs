@@ -4,18 +4,18 @@
 
 use crate::admit::{VerifiedIntent, check_short_validity, permitting_rule};
 use crate::boot::BootIdentity;
+use crate::client_text::{client_text, explain_denial};
 use crate::request::Operation;
-use crate::client_text::{explain_denial, client_text};
 use std::cell::LazyCell;
 use tally_audit::event::{ApprovalPending, EventBody};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
-use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, WriteBatch, PendingApprovalRow, Write};
-use tally_domain::{Approval, Digest, Intent, NodeName, ApproverName, Reason, Refusal, UnixMillis};
+use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
+use tally_domain::{Approval, ApproverName, Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
-    APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, ApprovalRequirement, PolicyAction, ApprovalText,
-    InvalidApproval, check_approval, decide, decide_approved, approval_text_with,
+    APPROVALS_MAX, ApprovalRequirement, ApprovalSubject, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
+    InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
 };
 use tally_tokenization::plaintext::contains_pan;
 
@@ -265,7 +265,9 @@ pub fn digests(approvals: &[Envelope]) -> Vec<Digest> {
 /// # Errors
 /// `REJECTED`.
 pub fn check_not_rejected(rows: &[ApprovalRow]) -> Result<(), Refusal> {
-    rows.iter().find(|row| row.verdict == Verdict::Reject).map_or(Ok(()), |row| Err(Refusal::rejected_by(&row.approver)))
+    rows.iter()
+        .find(|row| row.verdict == Verdict::Reject)
+        .map_or(Ok(()), |row| Err(Refusal::rejected_by(&row.approver)))
 }
 
 /// Returns the write batch that records a permit's approvals that are not yet in `rows`. It may be empty.

@@ -3,7 +3,7 @@
 
 use tally_chains::not_readable;
 use tally_domain::{Action, ContentKind, Edition, Intent};
-use tally_policy::{Bundle, Decision, Denial, ClientText};
+use tally_policy::{Bundle, ClientText, Decision, Denial};
 
 /// The attribute in rules that says whether a message is text.
 const IS_TEXT: &str = "message.text";

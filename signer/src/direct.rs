@@ -11,11 +11,11 @@
 //! ```
 
 use crate::admit::Permit;
-use crate::reservations::{BadVote, Ballot};
 use crate::host::Host;
 use crate::release::{self, UnreleasedPartial};
+use crate::reservations::{BadVote, Ballot};
 use crate::session::{Failure, SessionError};
-use crate::sign_session::{OwnVote, SignInputs, context_digest, ballot_error};
+use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::WriteBatch;
@@ -68,7 +68,8 @@ impl DirectVote {
     /// Creates the vote. Also returns the write batch that must be durable before the [`DirectVote::offer`] is sent.
     pub(crate) fn new(start: &SignInputs, presigned: Presigned, now: UnixMillis) -> (Self, WriteBatch) {
         let binding = presigned.binding();
-        let OwnVote { body, signed_vote: message, batch } = OwnVote::new(start, binding, context_digest(start, Some(binding)), true, now);
+        let OwnVote { body, signed_vote: message, batch } =
+            OwnVote::new(start, binding, context_digest(start, Some(binding)), true, now);
         (Self { presigned, body, vote: message }, batch)
     }
 
@@ -82,7 +83,12 @@ impl DirectVote {
 
     /// Completes the quorum certificate with the other signer's vote, and consumes the presignature to compute this
     /// node's partial signature.
-    pub(crate) fn partial(self, start: &SignInputs, peer_offer: Offer, now: UnixMillis) -> Result<UnreleasedPartial, SessionError> {
+    pub(crate) fn partial(
+        self,
+        start: &SignInputs,
+        peer_offer: Offer,
+        now: UnixMillis,
+    ) -> Result<UnreleasedPartial, SessionError> {
         let (party, peer) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
         let roster = start.bundle.roster();
         let mut ballot = Ballot::open(self.body, start.boot.node.clone(), self.vote, Quorum::of(roster));

@@ -1,27 +1,27 @@
 //! Evaluates an intent under a bundle without side effects, for simulation, explanation and replay. It uses the same
 //! decoders and decision logic as admission, but never creates a permit.
 
+use crate::client_text::{client_text, explain_denial};
+use crate::request::Operation as _;
 use crate::reservations::exclusion_key;
 use crate::retirement::RetirementRequest;
-use crate::request::Operation as _;
 use crate::shares::ChangeShares;
-use crate::client_text::{explain_denial, client_text};
 use crate::{admit, tokens};
 use std::collections::BTreeSet;
 use tally_chains::Decoded;
 use tally_domain::activation::VetoSpec;
-use tally_domain::reservation::Claimant;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::NamedBucket;
+use tally_domain::reservation::Claimant;
 use tally_domain::{
-    Action, Approval, Charge, Digest, Edition, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, KeySpec, Material,
-    ApproverName, Reason, Refusal, Scope, Tenant, UnixMillis,
+    Action, Approval, ApproverName, Charge, Digest, Edition, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, KeySpec,
+    Material, Reason, Refusal, Scope, Tenant, UnixMillis,
 };
 use tally_policy::{
-    APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, PolicyAction, InvalidApproval, charges,
-    check_approval, decide_approved, buckets, approval_text_with,
+    APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
+    approval_text_with, buckets, charges, check_approval, decide_approved,
 };
 use tally_tokenization::{DomainSpec, TokenCall};
 
@@ -135,7 +135,9 @@ pub fn evaluate(
             }
             evaluate_as(change.policy_action())
         }
-        Action::VetoPolicy => evaluate_as(PolicyAction::VetoPolicy(VetoSpec::from_bytes(&intent.content)?.bundle.version)),
+        Action::VetoPolicy => {
+            evaluate_as(PolicyAction::VetoPolicy(VetoSpec::from_bytes(&intent.content)?.bundle.version))
+        }
         Action::CreateDomain => {
             let bad = || Refusal::new(Reason::Malformed).with("field", "content");
             let spec = DomainSpec::from_bytes(&intent.content).map_err(|_| bad())?;

@@ -225,9 +225,14 @@ impl PeerRecord {
         }
         // Within one start, a vote may overtake a heartbeat that was signed before it.
         let entry = self.signed.entry.as_ref().and_then(|entry| LastLogEntry::verify(entry, roster).ok());
-        let covers_last_entry = entry.is_none_or(|(of, entry)| of.incarnation >= cert.incarnation || log.size > entry.index);
+        let covers_last_entry =
+            entry.is_none_or(|(of, entry)| of.incarnation >= cert.incarnation || log.size > entry.index);
         let Some(head) = head else {
-            return if covers_last_entry { HeartbeatVerdict::Consistent } else { HeartbeatVerdict::Fence(FenceReason::LogTruncated) };
+            return if covers_last_entry {
+                HeartbeatVerdict::Consistent
+            } else {
+                HeartbeatVerdict::Fence(FenceReason::LogTruncated)
+            };
         };
         if !covers_last_entry || log.size < head.size {
             return HeartbeatVerdict::Fence(FenceReason::LogTruncated);

@@ -10,12 +10,12 @@ pub use ledger::Freezes;
 
 use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
-use crate::request::{Operation, Permit, ClearedPermit};
+use crate::request::{ClearedPermit, Operation, Permit};
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
-use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{
     Action, Freeze, FreezeId, FreezeName, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant,
@@ -154,7 +154,12 @@ pub fn admit_unfreeze(
 }
 
 /// Returns the write batch that lifts the freezes on this node and logs it.
-pub fn unfreeze_batch(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+pub fn unfreeze_batch(
+    unfreeze: &Unfreeze,
+    certificate: &UnfreezeCertificate,
+    boot: &BootIdentity,
+    now: UnixMillis,
+) -> WriteBatch {
     let write = FreezeWrite::Lift {
         intent: unfreeze.intent,
         lifts: unfreeze.lifts.clone(),

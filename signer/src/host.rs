@@ -2,19 +2,19 @@
 //! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with packets, a journal and a seed
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
-use crate::admit::{VerifiedIntent, Permit, SignRequest};
+use crate::admit::{Permit, SignRequest, VerifiedIntent};
 use crate::boot::BootIdentity;
-use crate::reservations::holds::Holds;
-use crate::reservations::buckets::LimitBuckets;
 use crate::freeze::Freezes;
 use crate::presign::Pool;
+use crate::reservations::buckets::LimitBuckets;
+use crate::reservations::holds::Holds;
 use crate::session::{Failure, Members};
 use rand_core::Rng;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptRow, BanRow, Write, WriteBatch};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
@@ -83,7 +83,12 @@ pub trait Host {
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal>;
     /// Makes the session remove its pending-check marker from disk once its checks have a verdict. Returns the marker's
     /// ID.
-    fn mark_check_pending(&self, inbox: &mut Self::Inbox, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal>;
+    fn mark_check_pending(
+        &self,
+        inbox: &mut Self::Inbox,
+        record: &KeyRecord,
+        peers: &[NodeName],
+    ) -> Result<Digest, Refusal>;
 
     /// The request's result, if it is on the disk; `REQUEST_ID_CONFLICT` if the id names another intent.
     fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal>;

@@ -6,7 +6,7 @@ use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
 use crate::freeze::Freezes;
 use crate::hsm_sign::check_is_home;
-use crate::request::{Operation, Permit, ClearedPermit};
+use crate::request::{ClearedPermit, Operation, Permit};
 use crate::tokens::{self, domain_facts};
 use crate::wrap;
 use prost::Message as _;
@@ -14,7 +14,7 @@ use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::ObjectId;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{
     Action, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
@@ -62,7 +62,9 @@ impl RequestedKey {
         match (self, &record.material) {
             (Self::Signing(spec), Material::Signing(public_key)) => spec.scheme == public_key.scheme(),
             (Self::Kek { .. }, Material::Kek { .. }) => true,
-            (Self::TokenDomain(checked_spec), Material::Tokens { spec }) => Digest::of(&checked_spec.spec().to_bytes()) == *spec,
+            (Self::TokenDomain(checked_spec), Material::Tokens { spec }) => {
+                Digest::of(&checked_spec.spec().to_bytes()) == *spec
+            }
             (Self::Signing(_) | Self::Kek { .. } | Self::TokenDomain(_), _) => false,
         }
     }
@@ -73,7 +75,9 @@ impl Operation for RequestedKey {
         match self {
             Self::Signing(spec) => PolicyAction::CreateHsmKey(spec),
             Self::Kek { .. } => PolicyAction::CreateKek,
-            Self::TokenDomain(checked_spec) => PolicyAction::ManageDomain(domain_facts(checked_spec.spec(), "create", "")),
+            Self::TokenDomain(checked_spec) => {
+                PolicyAction::ManageDomain(domain_facts(checked_spec.spec(), "create", ""))
+            }
         }
     }
 
@@ -122,7 +126,8 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
     let params = || intent.order(intent.action);
     let requested_key = match intent.action {
         Action::CreateHsmKey => RequestedKey::Signing(
-            HsmKeySpec::from_bytes(params()?).map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
+            HsmKeySpec::from_bytes(params()?)
+                .map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
         ),
         Action::CreateKek => match KekSpec::from_bytes(params()?) {
             Ok(KekSpec::Create { home }) => RequestedKey::Kek { home },
@@ -187,7 +192,8 @@ pub fn check_announcement(
     roster: &Roster,
 ) -> Result<HsmKeyRecord, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
-    let (by, record) = roster.verify_with_history(|past_roster| HsmKeyRecord::verify(message, past_roster)).map_err(|_| bad())?;
+    let (by, record) =
+        roster.verify_with_history(|past_roster| HsmKeyRecord::verify(message, past_roster)).map_err(|_| bad())?;
     let intent = verified.intent();
     let requested_key = requested_key(intent, roster).map_err(|_| bad())?;
     let is_consistent = by == record.home
@@ -199,7 +205,12 @@ pub fn check_announcement(
 
 /// Returns the write batch that registers and logs a key's name. A node confirms the name only after the batch is
 /// durable.
-pub fn register_name_batch(verified: &VerifiedIntent, record: &HsmKeyRecord, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+pub fn register_name_batch(
+    verified: &VerifiedIntent,
+    record: &HsmKeyRecord,
+    boot: &BootIdentity,
+    now: UnixMillis,
+) -> WriteBatch {
     let write = Write::PutHsmKey {
         name: record.name.clone(),
         record: record.to_bytes(),

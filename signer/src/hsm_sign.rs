@@ -4,15 +4,15 @@
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::unless_rejected;
 use crate::boot::BootIdentity;
-use crate::reservations::{self};
 use crate::freeze::{Freezes, unless_frozen};
-use crate::request::{Operation, Permit, ClearedPermit, complete};
+use crate::request::{ClearedPermit, Operation, Permit, complete};
+use crate::reservations::{self};
 use crate::result::{JobResult, SignResult, WireSignature};
 use prost::Message as _;
 use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
@@ -178,7 +178,10 @@ impl HsmSignResult {
     pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let intent = self.subject.intent();
         let entry = boot.log_entry(now, self.result.to_event(&self.subject.verified, &self.subject.jobs));
-        unless_frozen(unless_rejected(WriteBatch { writes: vec![self.write(now)], log_entries: vec![entry] }, intent), &intent.key)
+        unless_frozen(
+            unless_rejected(WriteBatch { writes: vec![self.write(now)], log_entries: vec![entry] }, intent),
+            &intent.key,
+        )
     }
 
     /// The write that answers the request.

@@ -5,14 +5,14 @@ use crate::admit::{VerifiedIntent, check_bundle_version, check_times, expect_act
 use crate::boot::BootIdentity;
 use crate::freeze::{Freezes, unless_frozen};
 use crate::hsm_sign::check_is_home;
-use crate::request::{Operation, Permit, ClearedPermit, complete};
+use crate::request::{ClearedPermit, Operation, Permit, complete};
 use crate::wrap::describe;
 use prost::Message as _;
-use tally_audit::event::{CausingRequest, KekChanged, KekCreated, EventBody};
+use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, KEK_VERSIONS_MAX};
 use tally_domain::key::KeyState;
 use tally_domain::ports::hsm::{self, KekId};
-use tally_domain::ports::store::{KekWrite, WriteBatch, Write};
+use tally_domain::ports::store::{KekWrite, Write, WriteBatch};
 use tally_domain::{
     Action, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, Material,
     NodeName, Purpose, Reason, Refusal, UnixMillis,
@@ -112,10 +112,22 @@ impl ClearedPermit<PlannedKekChange> {
     /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the KEK is
     /// frozen by commit time. `version` is the version after the change. A new version may have a `transfer` for the
     /// standby HSM.
-    pub fn batch(&self, version: &KekVersion, transfer: Option<Vec<u8>>, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+    pub fn batch(
+        &self,
+        version: &KekVersion,
+        transfer: Option<Vec<u8>>,
+        boot: &BootIdentity,
+        now: UnixMillis,
+    ) -> WriteBatch {
         let (kek, number) = (&self.intent().key, version.number);
-        let changed =
-            |event| EventBody::KekChanged(KekChanged { cause: Some(request_ref(self.verified())), kek: kek.clone(), number, event });
+        let changed = |event| {
+            EventBody::KekChanged(KekChanged {
+                cause: Some(request_ref(self.verified())),
+                kek: kek.clone(),
+                number,
+                event,
+            })
+        };
         let (write, entry) = match self.operation().plan {
             KekPlan::Generate(_) => {
                 let put = KekWrite::Put { kek: kek.clone(), version: *version, transfer };

@@ -18,7 +18,7 @@ use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{Attempt, DerivationPath, Digest, Epoch, KeySpec, NodeName, PartyIndex, SecretBytes, UnixMillis};
 use tally_mpc::{Fault, Keygen, KeygenOutput, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
@@ -187,7 +187,9 @@ impl KeygenSession {
             (Stage::Hello { .. }, Message::Hello { nonce, about }) => {
                 self.on_hello(party, from, nonce, Digest(about), rng)
             }
-            (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => self.on_round(party, Digest(echo), &bytes, rng),
+            (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => {
+                self.on_round(party, Digest(echo), &bytes, rng)
+            }
             (Stage::Signing { .. }, Message::Statement(bytes)) => self.on_signed_record(party, from, &bytes, now),
             (Stage::Hello { .. }, early @ Message::Protocol { .. })
             | (Stage::Hello { .. } | Stage::Rounds { .. } | Stage::Sealing { .. }, early @ Message::Statement(_))

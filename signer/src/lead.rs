@@ -20,11 +20,11 @@ pub use assemble::signer_set;
 pub use host::{Audience, LeaderHost};
 pub use voters::{NoVote, read_vote};
 
-use crate::admit::{self, VerifiedIntent, Permit};
-use crate::reservations::{Partition, BudgetSearch};
+use crate::admit::{self, Permit, VerifiedIntent};
 use crate::direct::concat_batches;
 use crate::member::{admit_locally, check_still_active};
 use crate::recovery::RecoveryAction;
+use crate::reservations::{BudgetSearch, Partition};
 use crate::result;
 use direct::DirectAttempt;
 use rand_core::Rng as _;
@@ -33,14 +33,15 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::{AttemptState, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptState, Write, WriteBatch};
 use tally_domain::{Reason, Refusal};
 
 /// Maximum number of tries when another leader of the same request is faster. A random pause separates the tries.
 const CONTENTION_TRIES_MAX: u32 = 8;
 const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
 
-/// Leads a signature with a threshold key and returns the result's bytes. The same intent gets the same bytes, for ever.
+/// Leads a signature with a threshold key and returns the result's bytes. The same intent gets the same bytes, for
+/// ever.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -106,7 +107,8 @@ async fn complete_unfinished(
     origin: &Origin,
 ) -> Result<Option<Vec<u8>>, Refusal> {
     let released = host.attempts(verified.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. }));
-    let inherited = host.inherited(verified.intent())?.is_some_and(|b| b.intent == Some(verified.digest()) && b.may_be_signed());
+    let inherited =
+        host.inherited(verified.intent())?.is_some_and(|b| b.intent == Some(verified.digest()) && b.may_be_signed());
     if !released && !inherited {
         return Ok(None);
     }
@@ -131,7 +133,11 @@ async fn complete_unfinished(
 
 /// Decides on the request and logs the decision. If a direct attempt is possible, its vote goes in the same write
 /// batch.
-async fn decide(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Origin) -> Result<(Permit, Option<DirectAttempt>), Refusal> {
+async fn decide(
+    host: &impl LeaderHost,
+    verified: &VerifiedIntent,
+    origin: &Origin,
+) -> Result<(Permit, Option<DirectAttempt>), Refusal> {
     let _stage = host.begin_stage("admit");
     let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
     let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);

@@ -10,26 +10,25 @@
 //! return actions. Leader and member act through an interface ([`host`]). The node drives them with real components,
 //! and the simulator drives them from a seed.
 //!
-//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`reservations::ReservedPermit`] ->
-//! [`reservations::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step can create each
-//! type. Every other action, including signing in an HSM, follows [`admit::Opened`] -> [`request::Permit`] ->
-//! [`request::ClearedPermit`]. It starts only with [`reservations::Cleared`], the clearance of every limit that applies.
+//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`reservations::ReservedPermit`]
+//! -> [`reservations::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step
+//! can create each type. Every other action, including signing in an HSM, follows [`admit::Opened`] ->
+//! [`request::Permit`] -> [`request::ClearedPermit`]. It starts only with [`reservations::Cleared`], the clearance of
+//! every limit that applies.
 
 pub mod admit;
 pub mod approval;
 pub mod boot;
 pub mod checks;
-pub mod reservations;
+mod client_text;
 pub mod direct;
+pub mod evaluate;
 pub mod fence;
 pub mod freeze;
-pub mod state_sync;
 pub mod host;
 pub mod hsm_key;
 pub mod hsm_sign;
-pub mod evaluate;
 pub mod kek;
-pub mod retirement;
 pub mod keygen_session;
 pub mod lead;
 pub mod member;
@@ -37,15 +36,17 @@ pub mod presign;
 pub mod recovery;
 pub mod release;
 pub mod request;
+pub mod reservations;
 pub mod result;
+pub mod retirement;
 pub mod session;
 pub mod shares;
 pub mod sign_session;
+pub mod state_sync;
 pub mod tokens;
 pub mod veto;
 pub mod vouchers;
 mod wire;
-mod client_text;
 pub mod wrap;
 
 pub use session::{Action, Failure, PersistId};

@@ -8,12 +8,12 @@ mod report;
 mod vote;
 
 pub(crate) use join::read_signer_set;
-pub use join::{ProposedPresignature, JoinedSession, Proposal, ProposalResponse, join};
+pub use join::{JoinedSession, Proposal, ProposalResponse, ProposedPresignature, join};
 pub(crate) use report::own_reports;
 pub use report::{Reports, report};
-pub use vote::{VoteOutcome, PendingVote, begin_vote, vote};
+pub use vote::{PendingVote, VoteOutcome, begin_vote, vote};
 
-use crate::admit::{self, VerifiedIntent, Permit, SignRequest};
+use crate::admit::{self, Permit, SignRequest, VerifiedIntent};
 use crate::boot::BootIdentity;
 use crate::host::{Host, KeyWithState};
 use crate::recovery::proves_abandoned;
@@ -116,8 +116,11 @@ pub(crate) fn check_inherited_attempts(
         return Err(Reason::RequestIdConflict.into());
     }
     let attempts = Vec::from_iter(inherited.attempts.iter().cloned());
-    if inherited.has_used(attempt) || !proves_abandoned(&attempts, attempt, subject, abandonments, host.bundle().roster()) {
-        return Err(Refusal::new(Reason::InDoubt).with("detail", "other nodes started signing this request before this machine joined the cluster"));
+    if inherited.has_used(attempt)
+        || !proves_abandoned(&attempts, attempt, subject, abandonments, host.bundle().roster())
+    {
+        return Err(Refusal::new(Reason::InDoubt)
+            .with("detail", "other nodes started signing this request before this machine joined the cluster"));
     }
     Ok(())
 }

@@ -8,8 +8,8 @@
 mod pool;
 mod session;
 
-pub use pool::{RefillSlot, Pool, PoolScope, PoolLevel};
-pub use session::{PresignSession, PresignInputs};
+pub use pool::{Pool, PoolLevel, PoolScope, RefillSlot};
+pub use session::{PresignInputs, PresignSession};
 
 use crate::checks;
 use crate::host::{Host, SessionKey};
@@ -75,7 +75,9 @@ pub fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool 
 
 /// Whether a leader would request presignatures from this peer now.
 pub fn can_request(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) -> bool {
-    record.party(peer).is_some() && is_ready(host, &record.name, peer) && checks::check_not_blocked(host, record, peer).is_ok()
+    record.party(peer).is_some()
+        && is_ready(host, &record.name, peer)
+        && checks::check_not_blocked(host, record, peer).is_ok()
 }
 
 /// Drops presignatures that have expired, whose key is frozen or has new shares, or that involve a banned or fenced
@@ -122,7 +124,11 @@ pub async fn generate(
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn join<H: Host>(host: &H, leader: NodeName, params: &PresignParams) -> Result<(H::Inbox, PresignInputs), Refusal> {
+pub async fn join<H: Host>(
+    host: &H,
+    leader: NodeName,
+    params: &PresignParams,
+) -> Result<(H::Inbox, PresignInputs), Refusal> {
     check_signer(host.bundle().roster(), host.name())?;
     let record = signing_key(host, &params.key)?;
     check_epoch(&record, params.epoch)?;

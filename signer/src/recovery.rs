@@ -6,7 +6,7 @@
 //! unreachable and no other has promised, the attempt is in doubt and no new one may start (G3, G4 in
 //! `docs/internals/requirements.md`).
 
-use crate::admit::{VerifiedIntent, SignRequest};
+use crate::admit::{SignRequest, VerifiedIntent};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{RequestRow, RequestState};
@@ -22,7 +22,11 @@ pub fn stored_result(row: Option<RequestRow>, verified: &VerifiedIntent) -> Resu
     let Some(row) = row else { return Ok(None) };
     if row.reserved_id.intent_digest != verified.digest() {
         // The store checks this again when it registers the request ID.
-        return if row.is_reusable_by(&verified.intent().client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) };
+        return if row.is_reusable_by(&verified.intent().client) {
+            Ok(None)
+        } else {
+            Err(Reason::RequestIdConflict.into())
+        };
     }
     match row.state {
         RequestState::Completed(bytes) => Ok(Some(bytes)),

@@ -7,7 +7,7 @@ use crate::reservations::CertifiedVote;
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Digest, PartyIndex, UnixMillis};
 use tally_mpc::{BatchCombiner, Fault, KeyShare, Presignatures, SignInput, Signature, batch};
@@ -36,8 +36,8 @@ pub struct ReleasedPartial {
 /// session's fresh nonces and from the one-time material (S-3.11).
 ///
 /// INVARIANT: the entropy must not be computable before the digest and path are fixed, or signatures can be forged
-/// (RUSTSEC-2025-0127). `tests/sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest. In that
-/// case the invariant rests only on the members' seeds, which the presignature mixes in itself.
+/// (RUSTSEC-2025-0127). `tests/sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest.
+/// In that case the invariant rests only on the members' seeds, which the presignature mixes in itself.
 pub fn sign_inputs(subject: &SignRequest, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
     let jobs = subject.jobs();
     let inputs = jobs.iter().zip(0..).map(|(job, index)| {
@@ -88,13 +88,21 @@ impl UnreleasedPartial {
 
     /// Combines with the only other partial. The signatures reveal this node's partial, so they must not be sent before
     /// [`UnreleasedPartial::batch`] is durable.
-    pub(crate) fn combine(mut self, from: PartyIndex, partial: &[u8]) -> Result<(Vec<Signature>, QuorumCertificate), Fault> {
+    pub(crate) fn combine(
+        mut self,
+        from: PartyIndex,
+        partial: &[u8],
+    ) -> Result<(Vec<Signature>, QuorumCertificate), Fault> {
         let signatures = self.combiner.add(from, partial)?.ok_or(Fault::Bug { what: "more than two signers" })?;
         Ok((signatures, self.certified.certificate().clone()))
     }
 
     /// Exposes the bytes. Call this only after the write batch is durable.
     pub(crate) fn persisted(self) -> ReleasedPartial {
-        ReleasedPartial { combiner: self.combiner, partial: self.partial, certificate: self.certified.certificate().clone() }
+        ReleasedPartial {
+            combiner: self.combiner,
+            partial: self.partial,
+            certificate: self.certified.certificate().clone(),
+        }
     }
 }

@@ -1,9 +1,10 @@
-//! The request pipeline, in types: [`VerifiedIntent`] -> [`Permit`] -> [`ClearedPermit`] -> the write batch that records the outcome.
+//! The request pipeline, in types: [`VerifiedIntent`] -> [`Permit`] -> [`ClearedPermit`] -> the write batch that
+//! records the outcome.
 //!
-//! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and evaluates
-//! the policy. Its write batches are built by methods of `Started<ItsType>`. No batch can therefore exist without a
-//! policy permit and the clearance of every limit. Only threshold signing takes a different path after the decision:
-//! see [`crate::admit::Permit`].
+//! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and
+//! evaluates the policy. Its write batches are built by methods of `Started<ItsType>`. No batch can therefore exist
+//! without a policy permit and the clearance of every limit. Only threshold signing takes a different path after the
+//! decision: see [`crate::admit::Permit`].
 
 use crate::admit::VerifiedIntent;
 use crate::approval::ApprovalQuery;
@@ -68,8 +69,8 @@ impl<A: Operation> Permit<A> {
         Ok(Self { work: work.with_exclusion_key(operation.exclusion_key(bundle)), verified, operation })
     }
 
-    /// Drops the charges if the request was already completed and charged (`already_completed`), because its outcome is only
-    /// returned again.
+    /// Drops the charges if the request was already completed and charged (`already_completed`), because its outcome is
+    /// only returned again.
     pub(crate) fn charged_unless(self, already_completed: bool) -> Self {
         if already_completed { Self { work: self.work.without_charges(), ..self } } else { self }
     }

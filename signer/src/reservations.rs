@@ -13,21 +13,24 @@
 //! [`tally_domain::attach_reservations`] decides which reservations conflict. The store uses it too.
 
 pub mod ballot;
+pub mod buckets;
+pub mod budget;
+mod exclusion_key;
 pub mod holds;
 pub mod home;
-pub mod buckets;
-mod exclusion_key;
 pub mod placement;
-pub mod budget;
 pub mod usage;
 pub mod voter;
 
 pub(crate) use ballot::missing_voters;
-pub use ballot::{BadVote, Ballot, SessionBinding, CertifiedVote, BallotError, vote, vote_body};
-pub(crate) use home::decide_home_with_approvals;
-pub use home::{Clearance, HomeBallot, CertifiedHomeWork, HomeReservation, HomeWork, decide_home};
-pub(crate) use exclusion_key::exclusion_key;
-pub use placement::{Partition, BudgetExhausted, BudgetSearch};
+pub use ballot::{BadVote, Ballot, BallotError, CertifiedVote, SessionBinding, vote, vote_body};
 pub use budget::{BucketSearch, BucketView, FreeBudget};
-pub use usage::{usage_with_forecast, bucket_usage};
-pub use voter::{BucketConflict, ReservedPermit, NonSignerVote, ReservationError, attach_reservations, check_vote_request, find_conflict};
+pub(crate) use exclusion_key::exclusion_key;
+pub(crate) use home::decide_home_with_approvals;
+pub use home::{CertifiedHomeWork, Clearance, HomeBallot, HomeReservation, HomeWork, decide_home};
+pub use placement::{BudgetExhausted, BudgetSearch, Partition};
+pub use usage::{bucket_usage, usage_with_forecast};
+pub use voter::{
+    BucketConflict, NonSignerVote, ReservationError, ReservedPermit, attach_reservations, check_vote_request,
+    find_conflict,
+};

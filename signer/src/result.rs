@@ -1,16 +1,16 @@
 //! The one result of a request, as bytes that every node stores and returns unchanged.
 
-use crate::admit::{VerifiedIntent, SignRequest};
+use crate::admit::{SignRequest, VerifiedIntent};
 use crate::boot::BootIdentity;
 use crate::release::sign_inputs;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_audit::event::{LoggedSignature, EventBody};
+use tally_audit::event::{EventBody, LoggedSignature};
 use tally_chains::{Assembled, Job, Jobs, ProducedSignature};
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{
@@ -77,7 +77,12 @@ impl ContentSource {
         let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else {
             return Self { content: intent.content.clone(), ..Self::default() };
         };
-        Self { content: Vec::new(), id: id.0.0.into(), sha256: content_ref.sha256().0.into(), size: content_ref.size() as u64 }
+        Self {
+            content: Vec::new(),
+            id: id.0.0.into(),
+            sha256: content_ref.sha256().0.into(),
+            size: content_ref.size() as u64,
+        }
     }
 
     /// The reference to the content, if it is detached.
@@ -170,12 +175,13 @@ impl SignResult {
     /// The result as the log records it.
     pub(crate) fn to_event(&self, verified: &VerifiedIntent, jobs: &Jobs) -> EventBody {
         let intent = verified.intent();
-        let signatures = jobs.iter().zip(self.iter_signatures()).map(|(job, (signature, public_key, to_sign))| LoggedSignature {
-            path: job.path.clone(),
-            signature: signature.bytes.clone(),
-            public_key: public_key.to_vec(),
-            to_sign: to_sign.to_vec(),
-        });
+        let signatures =
+            jobs.iter().zip(self.iter_signatures()).map(|(job, (signature, public_key, to_sign))| LoggedSignature {
+                path: job.path.clone(),
+                signature: signature.bytes.clone(),
+                public_key: public_key.to_vec(),
+                to_sign: to_sign.to_vec(),
+            });
         EventBody::Completed {
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
@@ -187,7 +193,9 @@ impl SignResult {
 }
 
 fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u8>> {
-    let Signature::Ecdsa { r, s, recovery_id } = signature_from_wire(Scheme::EcdsaSecp256k1, signature)? else { return None };
+    let Signature::Ecdsa { r, s, recovery_id } = signature_from_wire(Scheme::EcdsaSecp256k1, signature)? else {
+        return None;
+    };
     tally_chains::signed_transaction(content, r, s, recovery_id).ok()
 }
 
@@ -269,7 +277,8 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     let certificate = result.certificate.clone().ok_or_else(bad)?;
     // The signers may have been replaced since. Their keys alone cannot forge a result, because the signature must
     // verify too.
-    let verified = roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));
+    let verified =
+        roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));
     let (body, past_roster) = verified.map_err(|_| bad())?;
     if !certificate.votes.iter().all(|vote| key_ids_match(vote, past_roster)) {
         return Err(bad());
@@ -286,7 +295,8 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     if !matches_request {
         return Err(bad());
     }
-    let signatures: Option<Vec<_>> = result.iter_signatures().map(|(wire, ..)| signature_from_wire(record.scheme, wire)).collect();
+    let signatures: Option<Vec<_>> =
+        result.iter_signatures().map(|(wire, ..)| signature_from_wire(record.scheme, wire)).collect();
     let rebuilt = build(subject, &result.rule, &signatures.ok_or_else(bad)?, certificate).map_err(|_| bad())?;
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }

@@ -3,15 +3,15 @@
 
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
 use crate::boot::BootIdentity;
-use crate::freeze::Freezes;
 use crate::evaluate::KeyView;
-use crate::request::{Operation, Permit, ClearedPermit};
+use crate::freeze::Freezes;
+use crate::request::{ClearedPermit, Operation, Permit};
 use crate::veto::while_bundle_active;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::end::{KeyRetirement, RetirementVote, KeyFacts, KeyShape, key_digest};
-use tally_domain::ports::store::{AttemptId, RetirementWrite, WriteBatch, Write};
+use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape, RetirementVote, key_digest};
+use tally_domain::ports::store::{AttemptId, RetirementWrite, Write, WriteBatch};
 use tally_domain::{
     Attempt, ClusterId, DerivationPath, Digest, HsmKeyRecord, HsmKeySpec, Intent, KeyName, KeySpec, Material, NodeName,
     Purpose, Reason, Refusal, Scheme, UnixMillis,
@@ -38,7 +38,9 @@ impl RetirementRequest {
             return Err(Refusal::malformed("content"));
         }
         let (facts, cluster, record) = match key {
-            KeyView::Threshold(key) if key.tenant == intent.tenant => (threshold_key_facts(key)?, &key.cluster, key.to_bytes()),
+            KeyView::Threshold(key) if key.tenant == intent.tenant => {
+                (threshold_key_facts(key)?, &key.cluster, key.to_bytes())
+            }
             KeyView::Hsm(key) if key.tenant == intent.tenant => (hsm_key_facts(key)?, &key.cluster, key.to_bytes()),
             KeyView::Threshold(_) | KeyView::Hsm(_) | KeyView::None => return Err(Reason::KeyNotFound.into()),
         };
@@ -67,13 +69,20 @@ pub(crate) fn threshold_key_facts(key: &KeyRecord) -> Result<KeyFacts, Refusal> 
 }
 
 fn hsm_key_facts(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
-    let wrong_purpose = |detail| Refusal::new(Reason::KeyPurpose).with("purpose", key.purpose.as_str()).with("detail", detail);
+    let wrong_purpose =
+        |detail| Refusal::new(Reason::KeyPurpose).with("purpose", key.purpose.as_str()).with("detail", detail);
     let public = match &key.material {
         Material::Signing(public) => public,
         Material::Kek { .. } => {
-            return Err(wrong_purpose("a KEK is retired one version at a time; use `tally wrap disable` or `tally wrap destroy`"));
+            return Err(wrong_purpose(
+                "a KEK is retired one version at a time; use `tally wrap disable` or `tally wrap destroy`",
+            ));
         }
-        Material::Tokens { .. } => return Err(wrong_purpose("a token domain cannot be retired or destroyed as a key; use `tally domain delete`")),
+        Material::Tokens { .. } => {
+            return Err(wrong_purpose(
+                "a token domain cannot be retired or destroyed as a key; use `tally domain delete`",
+            ));
+        }
     };
     let point = public.secp256k1_compressed().filter(|_| key.purpose == Purpose::Transaction);
     let evm_address = point.and_then(|point| tally_chains::evm_address(&point).ok());

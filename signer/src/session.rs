@@ -3,12 +3,12 @@
 
 mod end;
 
-pub use end::{SessionExit, FailedSession, end};
+pub use end::{FailedSession, SessionExit, end};
 
 use std::collections::BTreeMap;
 use tally_audit::event::EventBody;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{BanRow, WriteBatch, Write};
+use tally_domain::ports::store::{BanRow, Write, WriteBatch};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, RequestId, UnixMillis};
 use tally_mpc::Fault;
 
@@ -99,7 +99,12 @@ impl Failure {
         let name = |party| members.name(party);
         let (refusal, culprits, missing) = (error.refusal(name), error.culprits(name), error.missing());
         let (what, culprit) = (refusal.reason.as_str().into(), culprits.first().cloned());
-        batch.log_entries.push(boot.log_entry(now, EventBody::SessionFailed { request_id, reason: what, culprit, missing: missing.clone() }));
+        batch.log_entries.push(
+            boot.log_entry(
+                now,
+                EventBody::SessionFailed { request_id, reason: what, culprit, missing: missing.clone() },
+            ),
+        );
         Self { batch, refusal, culprits, missing }
     }
 
@@ -298,7 +303,8 @@ pub(crate) fn failed_check_batch(
 /// Returns the write batch that stores and logs a ban.
 pub fn ban_batch(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let BanRow { key, epoch, peer, check: what } = ban;
-    let entry = boot.log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), check: what.clone() });
+    let entry =
+        boot.log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), check: what.clone() });
     WriteBatch { writes: vec![Write::Ban { key, epoch, peer, check: what }], log_entries: vec![entry] }
 }
 

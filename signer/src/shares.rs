@@ -11,10 +11,10 @@ pub mod session;
 pub mod switch;
 
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
-use crate::freeze::Freezes;
 use crate::evaluate::KeyView;
-use crate::retirement::threshold_key_facts;
+use crate::freeze::Freezes;
 use crate::request::{Operation, Permit};
+use crate::retirement::threshold_key_facts;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams, join_names};
 use tally_domain::roster::Roster;
@@ -32,7 +32,8 @@ impl ChangeShares {
     /// Reads the request, with this node's record of the key that it names.
     ///
     /// # Errors
-    /// `MALFORMED`, `PARAMETER_RANGE`; `KEY_NOT_FOUND`, also for another tenant's key; `KEY_SCHEME` for a key in an HSM.
+    /// `MALFORMED`, `PARAMETER_RANGE`; `KEY_NOT_FOUND`, also for another tenant's key; `KEY_SCHEME` for a key in an
+    /// HSM.
     pub fn read(intent: &Intent, key: KeyView<'_>) -> Result<Self, Refusal> {
         let params = ShareChangeParams::from_bytes(intent.action, intent.order(intent.action)?)?;
         let from = match key {
@@ -64,7 +65,9 @@ impl ChangeShares {
             return range(format!("{stranger} is not a holder of this key ({before}); use a reshare to add it"));
         }
         if repaired.len() >= self.from.blocking_set() {
-            return range(format!("a repair needs the intact shares of {before}; restore shares from their backups first"));
+            return range(format!(
+                "a repair needs the intact shares of {before}; restore shares from their backups first"
+            ));
         }
         Ok(())
     }
@@ -121,7 +124,9 @@ pub fn check_epoch(active: &KeyRecord, requested: Epoch) -> Result<(), Refusal> 
     if active.epoch == requested {
         return Ok(());
     }
-    Err(Refusal::new(Reason::StaleEpoch).with("epoch", active.epoch.0.to_string()).with("asked", requested.0.to_string()))
+    Err(Refusal::new(Reason::StaleEpoch)
+        .with("epoch", active.epoch.0.to_string())
+        .with("asked", requested.0.to_string()))
 }
 
 /// Checks that a certified change is still in effect. A competing change from the same epoch may have superseded it,

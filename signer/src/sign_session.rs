@@ -11,8 +11,8 @@ mod attempt;
 mod stage;
 mod votes;
 
-use crate::reservations::Ballot;
 use crate::freeze::unless_frozen;
+use crate::reservations::Ballot;
 use crate::result::{self, SignResult};
 use crate::session::{Action, Failure, PersistId, SessionError};
 use crate::wire::{self, Message};
@@ -26,8 +26,8 @@ use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, KeyName, NodeName, PartyIndex, Refusal, UnixMillis};
 use tally_mpc::{BatchOffline, Presignatures, Presigned, Progress};
-use votes::VoterResponse;
 pub use votes::QuorumWait;
+use votes::VoterResponse;
 pub(crate) use votes::ballot_error;
 
 /// An input to a session.
@@ -185,9 +185,11 @@ impl SignSession {
             Message::Statement(bytes) => self.on_vote(from, &bytes, now),
             Message::Partial(bytes) => self.on_partial(party, from, &bytes, now),
             Message::Votes(votes) => self.on_forwarded_votes(from, &votes, now),
-            Message::Abort(_) | Message::Commitments { .. } | Message::Stocked => {
-                Err(SessionError::Violation { from: from.clone(), stage, what: "the message does not belong in a signing session".into() })
-            }
+            Message::Abort(_) | Message::Commitments { .. } | Message::Stocked => Err(SessionError::Violation {
+                from: from.clone(),
+                stage,
+                what: "the message does not belong in a signing session".into(),
+            }),
         }
     }
 
@@ -258,7 +260,8 @@ impl SignSession {
         from_pool: bool,
         now: UnixMillis,
     ) -> Vec<Action<SignResult>> {
-        let OwnVote { body, signed_vote, batch } = OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
+        let OwnVote { body, signed_vote, batch } =
+            OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
         // Voters are asked while the vote is being written; their answers wait until it is durable.
         let (vote_requests, id) = (self.request_votes(&body), self.persist_id());
         self.stage = Stage::PersistingVote { id, body, signed_vote, presignatures };
@@ -279,8 +282,9 @@ impl SignSession {
         }
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
         let subject = self.start.reserved.permit().subject();
-        let result = result::from_combined(subject, self.start.reserved.permit().rule(), &signatures, certificate.clone())
-            .map_err(SessionError::Own)?;
+        let result =
+            result::from_combined(subject, self.start.reserved.permit().rule(), &signatures, certificate.clone())
+                .map_err(SessionError::Own)?;
         let batch = unless_frozen(result::complete_batch(subject, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();
         self.stage = Stage::PersistingResult { id, result };

@@ -20,7 +20,7 @@ use crate::boot::BootIdentity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
-use tally_domain::ports::store::{StateSyncWrite, WriteBatch, Store, SyncSourceRow, Write};
+use tally_domain::ports::store::{StateSyncWrite, Store, SyncSourceRow, Write, WriteBatch};
 use tally_domain::quorum::{self, Quorum};
 use tally_domain::roster::Roster;
 use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
@@ -87,7 +87,10 @@ impl SyncProgress {
     pub fn of_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
         let (quorum, rows) = (quorum::sync_sources(roster, me).ok_or(Reason::Tampered)?, store.sync_sources()?);
         let row = |name: &NodeName| {
-            rows.iter().find(|row| row.sync_source == *name).cloned().unwrap_or_else(|| SyncSourceRow::new(name.clone()))
+            rows.iter()
+                .find(|row| row.sync_source == *name)
+                .cloned()
+                .unwrap_or_else(|| SyncSourceRow::new(name.clone()))
         };
         let sync_sources = quorum.voters().iter().map(row).collect();
         let signers = roster.signers().map(|n| n.name.clone()).filter(|n| quorum.voters().contains(n)).collect();
@@ -119,7 +122,8 @@ fn progress(host: &impl SyncHost) -> Result<Option<SyncProgress>, Refusal> {
 pub async fn sync_page(host: &impl SyncHost, sync_source: &NodeName) -> Result<bool, Refusal> {
     let pending_source = || -> Result<_, Refusal> {
         let unfinished = progress(host)?.filter(|progress| !progress.is_complete());
-        Ok(unfinished.and_then(|progress| progress.sync_sources.into_iter().find(|row| row.sync_source == *sync_source)))
+        Ok(unfinished
+            .and_then(|progress| progress.sync_sources.into_iter().find(|row| row.sync_source == *sync_source)))
     };
     let Some(cursor) = pending_source()?.and_then(|row| row.next) else { return Ok(false) };
     let page = host.fetch(sync_source, cursor.clone()).await?;
@@ -145,7 +149,9 @@ pub async fn finish(host: &impl SyncHost) -> Result<bool, Refusal> {
     }
     let sync_sources = progress.completed_sources();
     names::resolve(host, &sync_sources).await?;
-    let entry = host.boot().log_entry(host.now(), EventBody::StateSynced { sync_sources: sync_sources.into_iter().collect() });
-    host.commit(WriteBatch { writes: vec![Write::StateSync(StateSyncWrite::Finish)], log_entries: vec![entry] }).await?;
+    let entry =
+        host.boot().log_entry(host.now(), EventBody::StateSynced { sync_sources: sync_sources.into_iter().collect() });
+    host.commit(WriteBatch { writes: vec![Write::StateSync(StateSyncWrite::Finish)], log_entries: vec![entry] })
+        .await?;
     Ok(true)
 }

@@ -1,8 +1,8 @@
 //! Client calls to token domains. The domain's home node admits a call like a signing request, and records the outcome
 //! in one durable write batch.
 //!
-//! No card number (PAN) is stored here. [`check_commitment`] checks the PAN sent alongside an intent against the intent's
-//! commitment. The vault does the rest.
+//! No card number (PAN) is stored here. [`check_commitment`] checks the PAN sent alongside an intent against the
+//! intent's commitment. The vault does the rest.
 
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, check_times, expect_action};
 use crate::approval::{ApprovalQuery, unless_rejected};
@@ -10,11 +10,11 @@ use crate::boot::BootIdentity;
 use crate::freeze::{Freezes, unless_frozen};
 use crate::hsm_sign::check_is_home;
 use crate::kek::request_ref;
-use crate::request::{Operation, Permit, ClearedPermit, complete};
+use crate::request::{ClearedPermit, Operation, Permit, complete};
 use crate::veto::while_bundle_active;
-use tally_audit::event::{DomainChanged, TokensUsed, EventBody};
+use tally_audit::event::{DomainChanged, EventBody, TokensUsed};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::token::{DomainFacts, DomainState, TokenFacts};
 use tally_domain::{
     Action, ContentKind, Digest, HsmKeyRecord, Intent, KeyName, Material, NodeName, Purpose, Reason, Refusal, Subject,
@@ -22,7 +22,7 @@ use tally_domain::{
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_tokenization::call::{SALT_BYTES, commitment};
-use tally_tokenization::spec::{DomainSpec, Reversibility, Mode};
+use tally_tokenization::spec::{DomainSpec, Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, TokenCall};
 
 /// The result of a request that has opened a stream.
@@ -176,9 +176,9 @@ impl ClearedPermit<TokenCall> {
     }
 }
 
-/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed `already_completed`,
-/// its outcome is only returned again and nothing is charged. A voter knows only the domain's name, so it assumes that
-/// the domain is active.
+/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed
+/// `already_completed`, its outcome is only returned again and nothing is charged. A voter knows only the domain's
+/// name, so it assumes that the domain is active.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the domain lives elsewhere, `FROZEN`, `PURPOSE_REQUIRED`, `APPROVALS_REQUIRED`.
@@ -194,7 +194,8 @@ pub fn admit_token(
     let TokenRequest { verified, call } = TokenRequest::read(verified)?;
     let permit = Permit::decide(verified, call, me, bundle, now)?;
     // A suspended domain still carries out calls that take tokens out of use.
-    let disables_tokens = matches!(permit.operation().call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
+    let disables_tokens =
+        matches!(permit.operation().call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
     if domain_state == DomainState::Suspended && !disables_tokens {
         return Err(Reason::DomainSuspended.into());
     }

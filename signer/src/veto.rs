@@ -4,12 +4,12 @@
 use crate::admit::VerifiedIntent;
 use crate::boot::BootIdentity;
 use crate::freeze::check_keyless;
-use crate::request::{Operation, Permit, ClearedPermit};
+use crate::request::{ClearedPermit, Operation, Permit};
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleVeto, VetoSpec};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::{Action, Digest, Intent, NodeName, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 

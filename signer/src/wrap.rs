@@ -8,11 +8,11 @@ mod as_voter;
 mod outcome;
 
 pub use as_voter::{FactsFromHome, admit_wrap_as_voter};
-pub use outcome::{WrapOutcome, WrapInProgress};
+pub use outcome::{WrapInProgress, WrapOutcome};
 
 use crate::admit::{VerifiedIntent, expect_action};
 use crate::kek::{KekView, version_refusal};
-use crate::request::{Operation, Permit, ClearedPermit};
+use crate::request::{ClearedPermit, Operation, Permit};
 use tally_domain::ports::hsm::SealParams;
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, SALT_BYTES, commitment};
 use tally_domain::{
@@ -131,12 +131,10 @@ pub fn admit_wrap(
 /// The specification in an intent, if it is for one of the four calls.
 fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
     let spec = WrapSpec::from_bytes(&intent.content).map_err(|e| match e {
-        tally_domain::intent::BadIntent::Field { field: field @ ("bytes" | "context") } => {
-            Refusal::new(Reason::ParameterRange).with(
-                "detail",
-                format!("{field}: a data key must be 16 to 64 bytes, and a context at most 16 sorted pairs"),
-            )
-        }
+        tally_domain::intent::BadIntent::Field { field: field @ ("bytes" | "context") } => Refusal::new(
+            Reason::ParameterRange,
+        )
+        .with("detail", format!("{field}: a data key must be 16 to 64 bytes, and a context at most 16 sorted pairs")),
         other => other.into(),
     })?;
     expect_action(intent, spec.call.kind().action())?;

@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::pair::{second_hsm, kek};
+use crate::pair::{kek, second_hsm};
 use crate::process::wait;
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rsa::{KeyPair, KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecryptingKey, PrivateDecryptingKey};
@@ -14,7 +14,7 @@ use tally_domain::ports::hsm::{
     VaultHsm as _, VaultKey,
 };
 use tally_domain::{HsmScheme, SecretBytes};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision, provision_pair};
+use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
 
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 
@@ -66,7 +66,8 @@ pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
     provision_pair(first.config(), second.config()).unwrap();
     let pair = HsmPair::connect(config(&first), config(&second)).unwrap();
     let vault = [VaultKey::Wrapping(kek(2)), VaultKey::Index(INDEX)];
-    let (kek_backup, under) = (recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap(), SealParams { kek: kek(1), aad: vec![1] });
+    let (kek_backup, under) =
+        (recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap(), SealParams { kek: kek(1), aad: vec![1] });
     let copies = vault.map(|key| recovery.create(&pair, HomeKey::Vault(key)).unwrap());
     assert!(matches!(recovery.create(&pair, HomeKey::Kek(kek(1))), Err(HsmError::KeyExists { .. })));
     assert_no_extractable_keys(&first);
@@ -121,7 +122,10 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
     drop(new);
     // Without backups configured, an imported key is still rejected as foreign.
     let refused = Pkcs11Hsm::connect(second.config()).map(drop);
-    assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("[recovery]")), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("[recovery]")),
+        "{refused:?}"
+    );
 }
 
 pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {

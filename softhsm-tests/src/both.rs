@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::process::{wait_until, wait};
+use crate::process::{wait, wait_until};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -10,7 +10,7 @@ use cryptoki::session::Session;
 use std::path::Path;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm, HsmError, KekId, SealParams, SealingKeyId};
-use tally_hsm_adapter::{Pkcs11Hsm, HsmPair, provision_pair};
+use tally_hsm_adapter::{HsmPair, Pkcs11Hsm, provision_pair};
 
 /// The wrapping and encryption key that both modules import.
 const KEY: [u8; 32] = [0x42; 32];

@@ -129,7 +129,10 @@ pub fn sealing_keys_are_created_once_and_destroyed_permanently<K: Kind>(dir: &Pa
 pub fn identity_key_is_created_once_and_its_signatures_verify<K: Kind>(dir: &Path) {
     let token = TestHsm::create::<K>(dir);
     let without = Pkcs11Hsm::connect(token.config()).err();
-    assert!(matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")), "{without:?}");
+    assert!(
+        matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")),
+        "{without:?}"
+    );
 
     let identity = provision(token.config()).unwrap();
     assert_eq!(provision(token.config()).unwrap(), identity);
@@ -198,7 +201,10 @@ pub fn s_4_4_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     for (class, usage) in [(ObjectClass::SECRET_KEY, &sealing[..]), (ObjectClass::PRIVATE_KEY, &signing[..])] {
         let key = only_object(&session, class);
         for expected_attribute in protected.iter().chain(usage) {
-            assert_eq!(session.get_attributes(key, &[expected_attribute.attribute_type()]).unwrap().first(), Some(expected_attribute));
+            assert_eq!(
+                session.get_attributes(key, &[expected_attribute.attribute_type()]).unwrap().first(),
+                Some(expected_attribute)
+            );
         }
         assert!(session.get_attributes(key, &[AttributeType::Value]).unwrap_or_default().is_empty());
         assert!(session.update_attributes(key, &[Attribute::Extractable(true)]).is_err());
@@ -231,7 +237,8 @@ pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
         let template: Vec<_> = common.iter().chain(more).cloned().collect();
         session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
     };
-    let (protected, fixed, one_job) = (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
+    let (protected, fixed, one_job) =
+        (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
     let ours = "tally-sealing";
     let bad: [(&[u8], &str, [Attribute; 3], &str); 5] = [
         (&[1; 16], ours, [Attribute::Extractable(true), fixed.clone(), one_job.clone()], "Extractable(false)"),

@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::pair::{second_hsm, kek, secret, under, unwraps};
+use crate::pair::{kek, second_hsm, secret, under, unwraps};
 use crate::process::wait;
 use cryptoki::context::Pkcs11;
 use cryptoki::mechanism::Mechanism;
@@ -14,7 +14,7 @@ use tally_domain::ports::hsm::{
 };
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{HsmScheme, SecretBytes};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Profile, Role, HsmPair, provision, provision_pair};
+use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Profile, Role, provision, provision_pair};
 
 const LUNA: &str = "device luna-7-fips";
 const CLOUDHSM: &str = "device cloudhsm-5";

@@ -140,7 +140,10 @@ pub fn keks_and_sealing_keys_are_not_interchangeable<K: Kind>(dir: &Path) {
     let as_sealing_key = wait(hsm.seal(SealingKeyId([1; 16]), vec![], secret(b"x"))).map(drop);
     let destroyed = wait(hsm.destroy_kek(kek(2)));
     for refused in [as_kek, as_sealing_key, destroyed] {
-        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("Label")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("Label")),
+            "{refused:?}"
+        );
     }
     wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
 }

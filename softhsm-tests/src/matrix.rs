@@ -3,7 +3,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::process::{case, wait_until, wait};
+use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use std::time::Duration;
 use tally_domain::SecretBytes;
@@ -48,8 +48,8 @@ const CALLS_WITH_OUTPUT: [&str; 7] =
 /// Calls that are made again while an operation is under way: their second reply can be lost too.
 const REPEATED_CALLS: [&str; 5] = ["C_Sign", "C_Encrypt", "C_Decrypt", "C_FindObjects", "C_GetAttributeValue"];
 
-/// A return code of each class, and some that do not belong: session, login, device, memory, general, failed, input, refused,
-/// handle, stuck operation, not initialized, a vendor's.
+/// A return code of each class, and some that do not belong: session, login, device, memory, general, failed, input,
+/// refused, handle, stuck operation, not initialized, a vendor's.
 const CODES: [&str; 14] = [
     "0xb3",
     "0x101",
@@ -202,7 +202,8 @@ fn check(outcomes: &Outcomes, what: &str, may_be_integrity: bool) {
     ] {
         assert!(error.is_none_or(is_acceptable), "{what}: {operation}: {error:?}");
     }
-    for (operation, error) in [("opening", outcomes.opened.as_ref().err()), ("unwrapping", outcomes.unwrapped.as_ref().err())]
+    for (operation, error) in
+        [("opening", outcomes.opened.as_ref().err()), ("unwrapping", outcomes.unwrapped.as_ref().err())]
     {
         assert!(
             error.is_none_or(|e| is_acceptable(e) || (may_be_integrity && *e == HsmError::Integrity)),
@@ -336,7 +337,10 @@ pub fn connect_matrix(token: &TestHsm, faults: &Faults) {
         faults.set(&format!("{call} flip"));
         let outcome = Pkcs11Hsm::connect(token.config()).err();
         let names = |what: &str| what.contains(mechanism) && what.contains("self-test");
-        assert!(matches!(&outcome, Some(HsmError::Configuration { detail: what }) if names(what)), "{call}: {outcome:?}");
+        assert!(
+            matches!(&outcome, Some(HsmError::Configuration { detail: what }) if names(what)),
+            "{call}: {outcome:?}"
+        );
     }
     // An HSM that cannot import keys is self-tested without vectors.
     faults.set("C_CreateObject rv=0xd1");

@@ -116,7 +116,8 @@ pub fn forked_child_is_rejected_and_its_parent_is_unaffected<K: Kind>(dir: &Path
         let copy = hsm.take().unwrap();
         let signed = wait(copy.sign_identity(b"vote".to_vec())).map(drop);
         let opened = wait(copy.unseal(SealingKeyId([1; 16]), vec![], sealed.clone())).map(drop);
-        let refused = |r: Result<(), HsmError>| matches!(r, Err(HsmError::Down { detail: why }) if why.contains("fork"));
+        let refused =
+            |r: Result<(), HsmError>| matches!(r, Err(HsmError::Down { detail: why }) if why.contains("fork"));
         drop(copy);
         let connected = Pkcs11Hsm::connect(token.config()).err();
         let again = matches!(connected, Some(HsmError::Configuration { detail: what }) if what.contains("fork"));

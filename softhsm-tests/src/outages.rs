@@ -3,7 +3,7 @@
 use crate::faults::Faults;
 use crate::kind::Kind;
 use crate::matrix::{connect_matrix, is_acceptable};
-use crate::process::{WAIT_TIMEOUT, in_another_process, wait_until, wait};
+use crate::process::{WAIT_TIMEOUT, in_another_process, wait, wait_until};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
@@ -126,7 +126,10 @@ pub fn breaker_opens_on_hsm_failure_and_closes_on_recovery<K: Kind>(dir: &Path) 
     wait_until("an open breaker", || matches!(wait(hsm.sign_identity(vec![])), Err(HsmError::Down { .. })));
     let status = wait(hsm.status());
     assert_ne!(status.breaker, BreakerState::Closed);
-    assert!(matches!(&status.fault, Some(HsmError::Down { detail: why }) if why.contains("CKR_DEVICE_ERROR")), "{status:?}");
+    assert!(
+        matches!(&status.fault, Some(HsmError::Down { detail: why }) if why.contains("CKR_DEVICE_ERROR")),
+        "{status:?}"
+    );
     // The HSM is probed in the background, with backoff.
     let (before, started_at) = (faults.count("C_SignInit"), Instant::now());
     wait_until("three more tries", || faults.count("C_SignInit") >= before + 3);
@@ -210,8 +213,8 @@ pub fn reinitialised_hsm_is_rejected<K: Kind>(dir: &Path) {
     let connected = Pkcs11Hsm::connect(token.config()).err();
     match &connected {
         Some(HsmError::KeyNotFound { .. } | HsmError::Device { .. }) => {}
-        Some(HsmError::Configuration { detail: what }) if what.contains("there is no HSM with label `node-1` and serial") => {
-        }
+        Some(HsmError::Configuration { detail: what })
+            if what.contains("there is no HSM with label `node-1` and serial") => {}
         other => panic!("{other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::process::{wait_until, wait};
+use crate::process::{wait, wait_until};
 use cryptoki::mechanism::MechanismType;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
@@ -12,8 +12,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, GeneratedKek, SealParams, SealingKeyId};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision, provision_pair};
+use tally_domain::ports::hsm::{BreakerState, GeneratedKek, Hsm, HsmError, KekId, SealParams, SealingKeyId};
+use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
 
 /// The timeout for hung calls.
 const DEADLINE: Duration = Duration::from_millis(500);
@@ -85,7 +85,11 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     let created = replicated_kek(&pair, 1);
     let transfer = created.transfer.unwrap();
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
-    assert_eq!(wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(), created.check_value, "replication is idempotent");
+    assert_eq!(
+        wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(),
+        created.check_value,
+        "replication is idempotent"
+    );
     let other = replicated_kek(&pair, 2);
     assert_ne!(other.check_value, created.check_value);
     let data_key = wait(pair.generate_data_key(32, under(1))).unwrap();
@@ -107,7 +111,10 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     // Each HSM refuses the other role's operation, with an explanation.
     for refused in [wait(standby.create_kek(kek(3))).map(drop), wait(primary.replicate_kek(kek(1), transfer)).map(drop)]
     {
-        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")),
+            "{refused:?}"
+        );
     }
     assert!(matches!(wait(primary.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
 }

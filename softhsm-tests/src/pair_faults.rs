@@ -2,12 +2,12 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::matrix::{is_acceptable, faults_of};
-use crate::pair::{second_hsm, kek, secret, under, unwraps};
-use crate::process::{case, wait_until, wait};
+use crate::matrix::{faults_of, is_acceptable};
+use crate::pair::{kek, second_hsm, secret, under, unwraps};
+use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use std::time::Duration;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, GeneratedKek};
+use tally_domain::ports::hsm::{GeneratedKek, Hsm, HsmError, KekId};
 use tally_hsm_adapter::{Config, HsmPair, provision_pair};
 
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
@@ -63,15 +63,20 @@ pub fn every_transfer_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path
         faults.clear();
         wait_until(&format!("{what}: no recovery"), || {
             let status = wait(pair.status());
-            let is_healthy = |fault: &Option<HsmError>, sessions, hung| (fault.is_none(), sessions, hung) == (true, 4, 0);
+            let is_healthy =
+                |fault: &Option<HsmError>, sessions, hung| (fault.is_none(), sessions, hung) == (true, 4, 0);
             let other = status.standby.unwrap();
-            is_healthy(&status.fault, status.sessions, status.hung) && is_healthy(&other.fault, other.sessions, other.hung)
+            is_healthy(&status.fault, status.sessions, status.hung)
+                && is_healthy(&other.fault, other.sessions, other.hung)
         });
         // A KEK reported as created or imported must have the reported check value, and be the same on both HSMs.
         if let Ok(made) = &made {
             let again = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
             assert_eq!(again, made.check_value, "{what}");
-            assert!(imported.and_then(Result::ok).is_none_or(|reported| reported == again), "{what}: another check value");
+            assert!(
+                imported.and_then(Result::ok).is_none_or(|reported| reported == again),
+                "{what}: another check value"
+            );
             let sealed = wait(pair.wrap(under(n), secret())).unwrap();
             faults.set("C_DecryptInit rv=0x30");
             unwraps(&pair, n, &sealed).unwrap();

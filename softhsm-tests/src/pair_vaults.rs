@@ -3,8 +3,8 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::pair::{second_hsm, kek};
-use crate::process::{wait_until, wait};
+use crate::pair::{kek, second_hsm};
+use crate::process::{wait, wait_until};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass};
 use std::path::Path;
 use tally_domain::SecretBytes;
@@ -12,7 +12,7 @@ use tally_domain::ports::hsm::{
     BreakerState, Hsm, HsmError, IndexKeyId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
 };
 use tally_domain::token::Fingerprint;
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision_pair};
+use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision_pair};
 
 /// No KEK of these tests has this id.
 const INDEX_ID: IndexKeyId = IndexKeyId([21; 16]);
@@ -91,13 +91,19 @@ pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
     // Each HSM refuses the other role's operation, with an explanation.
     let created = wait(standby.create_vault_key(VaultKey::Index(IndexKeyId([3; 16])))).map(drop);
     for refused in [created, wait(primary.replicate_vault_key(INDEX, transfer))] {
-        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")),
+            "{refused:?}"
+        );
     }
     assert!(matches!(wait(primary.create_vault_key(INDEX)), Err(HsmError::KeyExists { .. })));
     // An HSM that shares a key with another cannot be used standalone.
     drop((primary, standby));
     let alone = connect_as(&first, Role::Only).map(drop);
-    assert!(matches!(&alone, Err(HsmError::Configuration { detail: what }) if what.contains("another HSM")), "{alone:?}");
+    assert!(
+        matches!(&alone, Err(HsmError::Configuration { detail: what }) if what.contains("another HSM")),
+        "{alone:?}"
+    );
 }
 
 pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Path) {

@@ -2,8 +2,8 @@
 
 use crate::faults::Faults;
 use crate::kind::Kind;
-use crate::matrix::{is_acceptable, faults_of};
-use crate::process::{case, wait_until, wait};
+use crate::matrix::{faults_of, is_acceptable};
+use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use tally_domain::ports::hsm::{Hsm, HsmError, ObjectId};
 use tally_domain::{HsmScheme, PublicKey};

@@ -1,9 +1,9 @@
 //! Approvals on real nodes. A pending request is signed once it has enough approvals, by whichever nodes are available
 //! then. A rejection is final on every node.
 
+use crate::harness::approvers::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::approvers::*;
 use crate::harness::telemetry;
 use crate::signing::export_logs;
 use tally_audit::verify::{TrustedInputs, verify_together};
@@ -36,10 +36,15 @@ async fn request_with_two_approvals_is_signed_in_the_background_and_fetched_late
     for i in 0..3 {
         displayed.push(wait_for_verdicts(&cluster, i, id, 0).await);
         let state = cluster.at(i).request(id).await.unwrap().state;
-        assert!(matches!(&state, RequestState::AwaitingApproval(Some(p)) if p.needs == displayed[i].needs), "{state:?}");
+        assert!(
+            matches!(&state, RequestState::AwaitingApproval(Some(p)) if p.needs == displayed[i].needs),
+            "{state:?}"
+        );
         assert_eq!(cluster.at(i).pending().await.unwrap().len(), 1);
     }
-    assert!(displayed.iter().all(|p| p.summary == displayed[0].summary && p.summary_digest == displayed[0].summary_digest));
+    assert!(
+        displayed.iter().all(|p| p.summary == displayed[0].summary && p.summary_digest == displayed[0].summary_digest)
+    );
     assert_eq!(displayed[0].summary, "client payouts-1 asks to sign with key board\ntext message of 11 bytes");
     assert_eq!(displayed[2].owner.as_str(), "node-1");
     // carol operates the client.
@@ -117,7 +122,8 @@ async fn approvals_survive_restarts_but_not_a_bundle_change() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let board = create_board(&client).await;
-    let (retained, recreated) = (submit_pending(&client, board_message("kept")).await, submit_pending(&client, board_message("anew")).await);
+    let (retained, recreated) =
+        (submit_pending(&client, board_message("kept")).await, submit_pending(&client, board_message("anew")).await);
     for intent in [&retained, &recreated] {
         submit_approval(&cluster.at(0), intent.request_id(), "alice").await.unwrap();
         for i in 0..3 {
@@ -164,7 +170,8 @@ async fn large_transfer_and_hsm_key_request_both_wait_for_approval() {
         threshold: Threshold::new(2, 3).unwrap(),
         purpose: Purpose::Transaction,
     };
-    let cold = client.create_key(&client.seal(RequestParams::create_key(key("cold"), spec)).unwrap()).await.unwrap().key;
+    let cold =
+        client.create_key(&client.seal(RequestParams::create_key(key("cold"), spec)).unwrap()).await.unwrap().key;
     let transfer = RequestParams::sign_evm(key("cold"), "eip155:1", usdc(1, 7, 250_000_000_000)).valid_for(3_600_000);
     let intent = submit_pending(&cluster.at(2), transfer).await;
     let id = intent.request_id();

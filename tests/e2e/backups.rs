@@ -1,14 +1,14 @@
 //! Share backups on real nodes, from the first backup of existing keys to their export for a wallet.
 
 mod hsm_backups;
+mod key_export;
 mod offline;
 mod rebuild;
-mod key_export;
 
+use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
 use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
 use crate::harness::sinks;
 use crate::harness::states::{wait_all_connected, wait_sessions_idle};
 use crate::harness::telemetry::metric_value;
@@ -77,7 +77,10 @@ async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {
     wait_for_missing_backups(cluster, "hot", &["node-3"]).await;
     assert_eq!(reason(client.create_key(&intent).await), Reason::BackupFailed);
     assert!(cluster.run_text(1, "tally recovery status").contains("mount the backup volume"));
-    assert_eq!((metric_value(cluster, 2, "tally_backups_missing"), metric_value(cluster, 2, "tally_backup_faults")), (2.0, 1.0));
+    assert_eq!(
+        (metric_value(cluster, 2, "tally_backups_missing"), metric_value(cluster, 2, "tally_backup_faults")),
+        (2.0, 1.0)
+    );
     sign(&cluster.at(2), message_params("signing goes on")).await.unwrap();
     std::fs::rename(cluster.file("unplugged"), cluster.file("medium-3")).unwrap();
 

@@ -1,14 +1,14 @@
 //! Invalid approvals, and requests that no approval can permit. Nodes refuse each with a specific reason.
 
-use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::requests::*;
 use crate::harness::approvers::*;
+use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{Approval, Digest, ApproverName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, ApproverName, Digest, Reason, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::approval_service_client::ApprovalServiceClient;
 use tally_proto::v1::peer_service_client::PeerServiceClient;

@@ -1,9 +1,9 @@
 //! Invalid and unauthorized freeze and unfreeze requests.
 
-use crate::freezes::{announce, freeze, unfreeze_intent, key_scope, signed_freezes};
+use crate::freezes::{announce, freeze, key_scope, signed_freezes, unfreeze_intent};
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use tally_client::RequestParams;
 use tally_domain::{Action, Reason, RequestId, Scope};
 use tally_proto::v1;

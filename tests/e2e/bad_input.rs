@@ -2,8 +2,8 @@
 
 use crate::harness::certs::Authority;
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use prost::Message as _;
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;
 use tally_domain::{

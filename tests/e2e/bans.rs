@@ -4,15 +4,15 @@
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::requests::*;
 use crate::harness::sinks;
-use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::telemetry;
+use crate::harness::wait::{wait_for, wait_until};
 use std::ops::Range;
 use std::path::PathBuf;
 use tally_client::NodeInfo;
 use tokio::task::JoinSet;
 
-/// Three nodes with the key `hot`. The third is stopped, so the first two are in every signer set. Files make the second
-/// node fall silent or cheat, and make the first one die at a failpoint or report a full disk.
+/// Three nodes with the key `hot`. The third is stopped, so the first two are in every signer set. Files make the
+/// second node fall silent or cheat, and make the first one die at a failpoint or report a full disk.
 pub struct Pair {
     pub cluster: Cluster,
     pub silent: PathBuf,
@@ -108,7 +108,10 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     let has_received = async || Some(pair.status(2).await).filter(|status| !status.suspicions.heard_bans.is_empty());
     let third = wait_for("the third node hears of the ban", has_received).await;
     let received = &third.suspicions.heard_bans[0];
-    assert!(received.by.as_str() == "node-1" && received.node.as_str() == "node-2" && third.bans.is_empty(), "{received:?}");
+    assert!(
+        received.by.as_str() == "node-1" && received.node.as_str() == "node-2" && third.bans.is_empty(),
+        "{received:?}"
+    );
     sign(&pair.cluster.at(0), pay(2_000, 1)).await.unwrap();
 
     // An operator can lift it, at their own node.

@@ -1,14 +1,14 @@
 //! Checks that secrets do not leak (S-3.1, S-4.5). Shares, the combined key, nonces, PINs, private keys and data keys
 //! must not appear in any log, metric, trace, error or database of a node, as bytes, hex or Base64.
 
-use crate::harness::cards::{CANARY, hybrid, create_domain, spec, tokenize};
+use crate::harness::cards::{CANARY, create_domain, hybrid, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::json_rpc;
-use crate::harness::requests::*;
 use crate::harness::programs;
+use crate::harness::requests::*;
 use crate::harness::secrets::{Secrets, encodings};
-use crate::harness::vault::*;
 use crate::harness::telemetry::*;
+use crate::harness::vault::*;
 use base64::Engine as _;
 use k256::elliptic_curve::ff::PrimeField as _;
 use k256::{ProjectivePoint, Scalar};
@@ -162,7 +162,9 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     // All its bytes are equal, so it is searched for as text instead of by byte windows.
     let intent_key = String::from_utf8(cluster.clients["payouts-1"].seed.to_vec()).unwrap();
     secrets.register_text("an intent key", &intent_key);
-    let sought = |description: &str| places.iter().filter(|(name, place)| name.contains(description) && place.len() > 500).count();
+    let sought = |description: &str| {
+        places.iter().filter(|(name, place)| name.contains(description) && place.len() > 500).count()
+    };
     assert_eq!(["metrics", "a trace", "log", "tally.db"].map(sought), [3, 1, 3, 3], "there is too little to look at");
 
     register_key_secrets(&cluster, &signed, &mut secrets).await;
@@ -237,7 +239,9 @@ async fn s_3_1_node_and_hsm_process_leave_no_core_dump_on_a_crash() {
     let (_, plain) = share(&cluster, 0, "fast", &mut secrets).await;
     secrets.register(&plain);
     match seen {
-        Some(memory) => assert!(secrets.contains_secret(&memory), "the share is not in {} bytes of memory", memory.len()),
+        Some(memory) => {
+            assert!(secrets.contains_secret(&memory), "the share is not in {} bytes of memory", memory.len())
+        }
         // Only root can read the memory of a process that is not dumpable.
         None => assert!(!rustix::process::geteuid().is_root()),
     }

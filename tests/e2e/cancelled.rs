@@ -1,9 +1,9 @@
 //! Cancelled requests. No node signs one, even if approvals arrive later or the node was down during the cancellation.
 
-use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::approvers::*;
+use crate::harness::cluster::Cluster;
 use crate::harness::programs;
+use crate::harness::requests::*;
 use crate::harness::states::wait_sessions_idle;
 use crate::signing::export_logs;
 use futures_util::future::select_all;

@@ -8,7 +8,7 @@ use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
 use tally_client::{Client, RequestParams};
 use tally_domain::Reason;
-use tally_domain::token::{Reuse, CardToken};
+use tally_domain::token::{CardToken, Reuse};
 use tally_tokenization::pan::Form;
 use tally_tokenization::spec::Reversibility;
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format};
@@ -112,7 +112,8 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
 async fn stream_that_exhausts_a_card_token_logs_the_refused_rows() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    let once = Reversibility::Reversible { mode: tally_tokenization::spec::Mode::Hybrid, uses: std::num::NonZeroU32::new(1) };
+    let once =
+        Reversibility::Reversible { mode: tally_tokenization::spec::Mode::Hybrid, uses: std::num::NonZeroU32::new(1) };
     create_domain(&client, &DomainSpec { reuse: Reuse::Random, ..spec("single", once) }).await.unwrap();
     let token = tokenize(&client, "single", CANARY).await.unwrap().token;
     let call = Call::RevealMany { rows_max: 10, form: Form::Full };
@@ -190,7 +191,8 @@ async fn streams_tokenize_and_reveal_many_cards_and_identify_a_bad_row() {
         assert_eq!(displayed.iter().filter(|row| row.outcome.is_err()).count(), 1);
         // More than a rule allows in one stream.
         let call = Call::RevealMany { rows_max: 1_001, form: Form::Full };
-        let too_many = client.reveal_many(&client.seal(RequestParams::tokens(key(name), "refund", call)).unwrap()).await;
+        let too_many =
+            client.reveal_many(&client.seal(RequestParams::tokens(key(name), "refund", call)).unwrap()).await;
         assert_eq!(reason(too_many.map(drop)), Reason::PolicyDenied);
     }
     verify_audit_logs(&cluster).await;

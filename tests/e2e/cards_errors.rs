@@ -2,13 +2,13 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::vault::{found_in_files, home, verify_audit_logs};
 use crate::harness::wait::wait_until;
 use std::num::NonZeroU32;
 use tally_client::{ClientError, RequestParams};
-use tally_domain::token::{Brand, Reuse, CardToken};
+use tally_domain::token::{Brand, CardToken, Reuse};
 use tally_domain::{DomainName, Reason, Tenant};
 use tally_proto::v1;
 use tally_proto::v1::token_service_client::TokenServiceClient;
@@ -26,7 +26,9 @@ async fn invalid_or_unaccepted_pan_is_refused_without_being_echoed() {
     let client = cluster.client("payouts-1");
     let visa_only = DomainSpec { brands: [Brand::Visa].into(), ..spec("visa", hybrid()) };
     create_domain(&client, &visa_only).await.unwrap();
-    create_domain(&client, &DomainSpec { format: Format::Bin6Last4LuhnInvalid, ..spec("kept", hybrid()) }).await.unwrap();
+    create_domain(&client, &DomainSpec { format: Format::Bin6Last4LuhnInvalid, ..spec("kept", hybrid()) })
+        .await
+        .unwrap();
     let bad = ["4111111111111112", "4111 1111 1111 111a", "41111111111", "41111111111111111111", "", "not-a-card"];
     for card in bad {
         let error = tokenize(&client, "visa", card).await.unwrap_err();
@@ -125,7 +127,10 @@ async fn mismatched_card_tokens_purposes_and_domains_are_refused_with_a_reason()
     for other in [spec("cards", strict()), DomainSpec { format: Format::Uuid, ..spec("cards", hybrid()) }] {
         assert_eq!(reason(create_domain(&client, &other).await), Reason::KeyExists);
     }
-    assert_eq!(reason(sign(&client, RequestParams::sign_message(key("cards"), b"x".to_vec())).await), Reason::KeyPurpose);
+    assert_eq!(
+        reason(sign(&client, RequestParams::sign_message(key("cards"), b"x".to_vec())).await),
+        Reason::KeyPurpose
+    );
     assert_eq!(reason(client.key(&key("cards")).await), Reason::KeyPurpose);
     assert!(client.keys().await.unwrap().iter().all(|k| k.name != key("cards")));
     assert_eq!(client.domains().await.unwrap().len(), 2);

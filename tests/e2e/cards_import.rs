@@ -9,7 +9,7 @@ use crate::harness::vault::verify_audit_logs;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use tally_domain::token::{Reuse, CardToken};
+use tally_domain::token::{CardToken, Reuse};
 use tally_tokenization::DomainSpec;
 
 /// Lines of the file. `cargo xtask long` imports a million.
@@ -162,7 +162,10 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
             let refused = wait_for_exit(import_into(&cluster, files)).await;
             let output_text = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
             assert!(!refused.status.success() && !output_text.contains(&nth_card(1)), "{output_text}");
-            assert!(output_text.contains("choose a new file") || output_text.contains("must be three different files"), "{output_text}");
+            assert!(
+                output_text.contains("choose a new file") || output_text.contains("must be three different files"),
+                "{output_text}"
+            );
         }
         assert_eq!(std::fs::read_to_string(&cards).unwrap(), text);
     }
@@ -214,7 +217,10 @@ async fn dry_run_and_import_both_refuse_subjects_that_the_domain_does_not_store(
         let refused = wait_for_exit(import_with(&cluster, ["out.csv", "rejects.csv"], more)).await;
         let output_text = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
         assert_eq!(refused.status.code(), Some(2), "{more:?}: {output_text}");
-        assert!(output_text.contains("does not store subjects") && output_text.contains("'Customer no'"), "{more:?}: {output_text}");
+        assert!(
+            output_text.contains("does not store subjects") && output_text.contains("'Customer no'"),
+            "{more:?}: {output_text}"
+        );
     }
     let without = [dry, &["--ignore-column", "Customer no"]].concat();
     let done = wait_for_exit(import_with(&cluster, ["out.csv", "rejects.csv"], &without)).await;

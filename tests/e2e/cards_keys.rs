@@ -3,11 +3,11 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::programs;
+use crate::harness::requests::*;
+use crate::harness::telemetry;
 use crate::harness::vault::verify_audit_logs;
 use crate::harness::wait::wait_for;
-use crate::harness::telemetry;
 use std::time::Duration;
 use tally_client::{Client, DomainInfo};
 use tally_domain::ports::hsm::{Hsm as _, HsmError, SealParams, SealedRow, StrictKey, VaultHsm as _};
@@ -97,7 +97,8 @@ async fn shredded_data_key_is_not_repeatedly_requested_from_the_hsm() {
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
     change(&client, "cards", DomainChange::Shred).await.unwrap();
     wait_for_rotations(&client, "cards", true).await;
-    let requested = || telemetry::metric_value(&cluster, 0, "tally_hsm_calls_total{operation=\"unwrap\",outcome=\"ok\"}");
+    let requested =
+        || telemetry::metric_value(&cluster, 0, "tally_hsm_calls_total{operation=\"unwrap\",outcome=\"ok\"}");
     assert_eq!(reveal(&client, "cards", &token).await.unwrap(), CANARY);
     let before = requested();
     assert!(before > 0.0, "the metric must count the unwrapping of the data key");
@@ -182,7 +183,12 @@ async fn paused_rotation_resumes_even_after_a_restart() {
 
 /// Acts as an attacker with an old copy of the database and the node's live HSM. Decrypts a card token's row if the
 /// keys still exist.
-fn decrypt_from_old_copy(hsm: &RemoteHsm, copy: &std::path::Path, name: &str, token: &CardToken) -> Result<Option<String>, HsmError> {
+fn decrypt_from_old_copy(
+    hsm: &RemoteHsm,
+    copy: &std::path::Path,
+    name: &str,
+    token: &CardToken,
+) -> Result<Option<String>, HsmError> {
     let store = SqliteStore::open(copy).unwrap();
     let domain = spec(name, hybrid()).domain;
     let row = store.token(&domain, token).unwrap().unwrap();

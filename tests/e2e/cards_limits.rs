@@ -1,9 +1,9 @@
 //! Exact velocity limits on card reveals, singly and in streams, and streams that need approval.
 
+use crate::harness::approvers::{poll_request, submit_approval, submit_verdict, wait_for_verdicts};
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
-use crate::harness::approvers::{submit_approval, wait_for_verdicts, submit_verdict, poll_request};
 use crate::harness::vault::verify_audit_logs;
 use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
@@ -60,7 +60,11 @@ fn short_stream_of(client: &Client, rows_max: u32) -> SignedIntent {
 }
 
 /// Opens a stream and reveals these card tokens.
-async fn reveal_in_stream(client: &Client, intent: &SignedIntent, tokens: &[CardToken]) -> Result<Vec<String>, ClientError> {
+async fn reveal_in_stream(
+    client: &Client,
+    intent: &SignedIntent,
+    tokens: &[CardToken],
+) -> Result<Vec<String>, ClientError> {
     let mut stream = client.reveal_many(intent).await?;
     stream.send(tokens.to_vec()).await?;
     let rows = stream.next().await?.unwrap();
@@ -182,5 +186,6 @@ async fn large_stream_needs_two_approvals_and_opens_only_for_its_client() {
     .await;
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let approvers = crate::harness::approvers::BundleApprovers(&bundle);
-    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&approvers]), &export_logs(&cluster).await).unwrap();
+    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&approvers]), &export_logs(&cluster).await)
+        .unwrap();
 }

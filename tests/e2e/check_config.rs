@@ -75,7 +75,9 @@ impl Fixture {
         std::fs::write(&file, self.text.replacen(from, to, 1)).unwrap();
         let (good, reported) = run_check(&file);
         assert!(!good && reported.contains("1 fault\n- ") && reported.matches("\n- ").count() == 1, "{to}: {reported}");
-        phrases.iter().for_each(|phrases| assert!(reported.contains(phrases), "{to}: `{phrases}` is not in {reported}"));
+        phrases
+            .iter()
+            .for_each(|phrases| assert!(reported.contains(phrases), "{to}: `{phrases}` is not in {reported}"));
     }
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
@@ -101,11 +103,23 @@ fn each_configuration_file_error_suggests_a_fix() {
     }
     // 203.0.113.0/24 is for documentation (RFC 5737).
     let elsewhere = format!("listen = \"203.0.113.7:{port}\"");
-    fixture.assert_fault(&listen, &elsewhere, &["`listen` is 203.0.113.7", "no address 203.0.113.7", "use one that it has"]);
+    fixture.assert_fault(
+        &listen,
+        &elsewhere,
+        &["`listen` is 203.0.113.7", "no address 203.0.113.7", "use one that it has"],
+    );
     let same = format!("[metrics]\n{listen}");
-    fixture.assert_fault("[metrics]\nlisten = \"127.0.0.1:0\"", &same, &["`listen` and `metrics.listen`", "a port of its own"]);
+    fixture.assert_fault(
+        "[metrics]\nlisten = \"127.0.0.1:0\"",
+        &same,
+        &["`listen` and `metrics.listen`", "a port of its own"],
+    );
     fixture.assert_fault("level = \"info\"", "level = \"loud\"", &["`loud`", "use off, error, warn"]);
-    fixture.assert_fault("data_dir = \"data\"", "data_dir = \"node.pem/data\"", &["no directory", "name another directory"]);
+    fixture.assert_fault(
+        "data_dir = \"data\"",
+        "data_dir = \"node.pem/data\"",
+        &["no directory", "name another directory"],
+    );
 }
 
 #[test]
@@ -151,11 +165,19 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
     write_secret(&fixture.dir().join("empty-pin"), b"\n");
     fixture.assert_fault(&pin, "empty-pin", &["empty-pin", "is empty"]);
     let two = format!("pin_file = \"{pin}\"\npin_fd = 7");
-    fixture.assert_fault(&format!("pin_file = \"{pin}\""), &two, &["exactly one of `pin_file`, `pin_fd` and `pin_credential`"]);
+    fixture.assert_fault(
+        &format!("pin_file = \"{pin}\""),
+        &two,
+        &["exactly one of `pin_file`, `pin_fd` and `pin_credential`"],
+    );
     let module = node.hsm.module.display().to_string();
     fixture.assert_fault(&module, "/nonexistent/module.so", &["module.so is not a file", "install the PKCS#11 module"]);
     fixture.write("other.so", "\u{7f}ELF and no such function");
-    fixture.assert_fault(&module, "other.so", &["other.so is not a PKCS#11 module", "C_GetFunctionList", "correct the path"]);
+    fixture.assert_fault(
+        &module,
+        "other.so",
+        &["other.so is not a PKCS#11 module", "C_GetFunctionList", "correct the path"],
+    );
     let pin_line = format!("pin_file = \"{pin}\"");
     let conf = node.hsm.env.1.display().to_string();
     fixture.assert_fault(&conf, "nope.conf", &["[hsm] `env`", "nope.conf is not a file", "correct `SOFTHSM2_CONF`"]);
@@ -184,7 +206,11 @@ fn tls_certificate_must_name_the_node_and_its_address() {
     let hostless =
         |p: &mut rcgen::CertificateParams| p.subject_alt_names.retain(|n| matches!(n, rcgen::SanType::URI(_)));
     cert("hostless.pem", &authority.renew_as(&uri, &node.tls, hostless));
-    fixture.assert_fault("\"node.pem\"", "\"hostless.pem\"", &["is not for 127.0.0.1:", "address in the roster", "that host among"]);
+    fixture.assert_fault(
+        "\"node.pem\"",
+        "\"hostless.pem\"",
+        &["is not for 127.0.0.1:", "address in the roster", "that host among"],
+    );
 }
 
 #[test]
@@ -208,7 +234,11 @@ fn each_policy_and_roster_error_suggests_a_fix() {
     fixture.assert_fault(&pinned, "sha256:12", &["`pinned` must be `sha256:` followed by the 64 hex digits"]);
     fixture.assert_fault("first.bundle", "gone.bundle", &["gone.bundle", "correct `bundle` under [policy]"]);
     fixture.write("nonsense.bundle", "nonsense");
-    fixture.assert_fault("\"../first.bundle\"", "\"nonsense.bundle\"", &["nonsense.bundle", "not a signed policy bundle"]);
+    fixture.assert_fault(
+        "\"../first.bundle\"",
+        "\"nonsense.bundle\"",
+        &["nonsense.bundle", "not a signed policy bundle"],
+    );
     let development = fixture.text.replace("mode = \"development\"", "mode = \"production\"");
     assert!(run_check(&fixture.write("production.toml", &development)).1.contains("`delay_max`"));
 
@@ -223,7 +253,11 @@ fn each_policy_and_roster_error_suggests_a_fix() {
     let own = "../payouts-1/intent.key";
     fixture.assert_fault("[tls]", &rpc("payouts-1", own, port), &["[rpc] `listen`", "a port of its own"]);
     fixture.assert_fault("[tls]", &rpc("payouts-9", own, 1), &["no client `payouts-9`", "have it added"]);
-    fixture.assert_fault("[tls]", &rpc("payouts-1", "../reader/intent.key", 1), &["is not the key", "that client's own file"]);
+    fixture.assert_fault(
+        "[tls]",
+        &rpc("payouts-1", "../reader/intent.key", 1),
+        &["is not the key", "that client's own file"],
+    );
     fixture.assert_fault("[tls]", &rpc("payouts-1", "gone.key", 1), &["[rpc] `intent_key`", "put the key there"]);
     fixture.write("open-intent.key", "ed25519:00\n");
     fixture.assert_fault("[tls]", &rpc("payouts-1", "open-intent.key", 1), &["chmod 0400"]);

@@ -42,7 +42,11 @@ async fn ed25519_child_keys_and_taproot_output_keys_sign_and_the_audit_logs_veri
 
     let child = cluster.at(2).derive(&key("fast"), &path).await.unwrap().public_key;
     assert_ne!(child, fast);
-    verify_ed25519(&child, b"hello", &sign(&client, message_params("hello").path(path.clone())).await.unwrap().signature);
+    verify_ed25519(
+        &child,
+        b"hello",
+        &sign(&client, message_params("hello").path(path.clone())).await.unwrap().signature,
+    );
 
     // Sign a message's tagged hash with the key's own output key, then with a child's.
     let reported = || RequestParams::sign_message(key("tap"), b"hello".to_vec());
@@ -64,7 +68,10 @@ async fn ed25519_child_keys_and_taproot_output_keys_sign_and_the_audit_logs_veri
     assert_eq!(reason(sign(&client, RequestParams::sign_raw(key("tap"), [7; 32])).await), Reason::KeyPurpose);
 
     // Edition 1 rejects digest lists, because some nodes may not support them.
-    assert_eq!(reason(sign(&client, crate::lists::list_params(&crate::lists::digests(2))).await), Reason::ParameterRange);
+    assert_eq!(
+        reason(sign(&client, crate::lists::list_params(&crate::lists::digests(2))).await),
+        Reason::ParameterRange
+    );
 
     // Restart all nodes, so that they sign from their encrypted shares on disk.
     for i in 0..3 {

@@ -4,9 +4,9 @@
 mod older_peers;
 
 use crate::harness::admins::{self, *};
+use crate::harness::approvers::poll_request;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
 use crate::signing::export_logs;
 use tally_audit::verify::verify_together;
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
@@ -93,7 +93,9 @@ async fn replaced_payment_is_charged_to_a_limit_once_at_its_largest_amount() {
     // Replace a stuck transaction through different nodes: first with higher fees, then with a larger and a smaller
     // amount.
     for (leader, whole_usdc, gwei) in [(0, 60, 20), (1, 60, 25), (2, 60, 30), (0, 60, 40), (1, 90, 50), (2, 10, 60)] {
-        sign(&cluster.at(leader), usdc_transfer(7, whole_usdc, gwei)).await.unwrap_or_else(|e| panic!("{whole_usdc} at {gwei}: {e}"));
+        sign(&cluster.at(leader), usdc_transfer(7, whole_usdc, gwei))
+            .await
+            .unwrap_or_else(|e| panic!("{whole_usdc} at {gwei}: {e}"));
     }
     for i in 0..3 {
         assert_eq!(cluster.at(i).limits().await.unwrap().limits[0].lines[0].used(), 90_000_000);

@@ -4,11 +4,13 @@ mod faults;
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE};
+use crate::harness::approvers::{
+    submit_approval, submit_pending, submit_verdict, wait_for_signature, wait_for_verdicts,
+};
 use crate::harness::cards::{self, CANARY};
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, ClusterSpec, VENDOR};
 use crate::harness::requests::*;
-use crate::harness::approvers::{submit_approval, submit_pending, wait_for_signature, wait_for_verdicts, submit_verdict};
 use crate::harness::sinks::{self, Nats, Receiver, SECRET, from_the_beginning};
 use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, released, stock, vault};
@@ -72,7 +74,12 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
     let last = emitted.last().unwrap();
     // A replay has the same bytes, although most events were first sent under a different bundle.
     assert_eq!(receiver.receive_until("all", last).await[..emitted.len()], emitted);
-    assert!(receiver.deliveries("all").iter().all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"]));
+    assert!(
+        receiver
+            .deliveries("all")
+            .iter()
+            .all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"])
+    );
     let (subjects, bodies): (Vec<_>, Vec<_>) = nats.receive_until(last).await.into_iter().unzip();
     assert_eq!(bodies, emitted);
     assert!(
@@ -81,8 +88,8 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
             .all(|end| subjects.contains(&format!("tally.events.{end}")))
     );
     let kinds = "request.asked request.permitted request.waiting request.approved request.rejected request.cancelled \
-                 request.expired request.refused request.signed limit.nearly_used limit.reached freeze.set freeze.lifted \
-                 bundle.proposed bundle.activated key.created kek.changed kek.used domain.changed domain.used node.started";
+         request.expired request.refused request.signed limit.nearly_used limit.reached freeze.set freeze.lifted \
+         bundle.proposed bundle.activated key.created kek.changed kek.used domain.changed domain.used node.started";
     sinks::assert_emitted(&cluster, 0, &kinds.split(' ').collect::<Vec<_>>()).await;
     for secret in [CANARY, &token, NOTE, MESSAGE, &hex::encode(MESSAGE), "app=ledger"] {
         assert!(emitted.iter().all(|event| !event.contains(secret)), "{secret}");
@@ -122,8 +129,9 @@ async fn trigger_request_events(cluster: &Cluster, receiver: &Receiver) -> (Requ
     wait_for_verdicts(cluster, 0, rejected, 0).await;
     submit_verdict(&client, rejected, "bob", Verdict::Reject).await.unwrap();
     client.cancel_request(submit_pending(&client, pay("cold", 2, 2_700)).await.request_id()).await.unwrap();
-    let has_expired =
-        async || timeline(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1");
+    let has_expired = async || {
+        timeline(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1")
+    };
     assert_eq!(wait_for("a request expires", has_expired).await["data"]["movements"][0]["amount"], "2000");
     (id, hash)
 }
@@ -228,7 +236,11 @@ async fn replay_skips_prompts_for_finished_requests(cluster: &Cluster, receiver:
     std::fs::write(cluster.nodes[1].dir.join("node.toml"), config.replace("kind = \"teams\"", again)).unwrap();
     cluster.sighup(1);
     let emitted = receiver.wait_for_count("teams", before + 2).await.split_off(before);
-    assert!(emitted[0].body.contains("freeze.set hot") && emitted[1].body.contains("freeze.lifted hot"), "{}", emitted[0].body);
+    assert!(
+        emitted[0].body.contains("freeze.set hot") && emitted[1].body.contains("freeze.lifted hot"),
+        "{}",
+        emitted[0].body
+    );
 }
 
 fn tally(cluster: &Cluster, client: &str, args: &str) -> Command {

@@ -1,10 +1,10 @@
-//! Every kind of EVM content through a cluster: signed with a threshold key, recovered by libsecp256k1, or refused by its
-//! reason.
+//! Every kind of EVM content through a cluster: signed with a threshold key, recovered by libsecp256k1, or refused by
+//! its reason.
 
-use crate::harness::cluster::{Cluster, USDC, VENDOR};
-use crate::harness::requests::*;
 use crate::harness::approvers::*;
+use crate::harness::cluster::{Cluster, USDC, VENDOR};
 use crate::harness::programs;
+use crate::harness::requests::*;
 use serde_json::Value;
 use std::process::Command;
 use tally_chains::{AccessListItem, EvmFees, EvmFields, evm_unsigned, parse_evm_address};
@@ -217,7 +217,11 @@ async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits
 
         let id = submit_pending(&client, params).await.request_id();
         let displayed = wait_for_verdicts(&cluster, 1, id, 0).await;
-        assert!(displayed.summary.contains(&format!("{VENDOR} may move up to 2000 USDC ({USDC})")), "{}", displayed.summary);
+        assert!(
+            displayed.summary.contains(&format!("{VENDOR} may move up to 2000 USDC ({USDC})")),
+            "{}",
+            displayed.summary
+        );
         assert_eq!(evaluation.facts, displayed.summary);
         assert_eq!(submit_approval(&cluster.at(1), id, "alice").await.unwrap().state, "approved");
         let signed = wait_for_signature(&cluster, 0, id).await;

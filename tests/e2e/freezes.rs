@@ -1,10 +1,10 @@
 //! Freezes on real nodes. One node stops all of them, a node that was down catches up, and a majority lifts the freeze.
 //! No signature is released in between.
 
-use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::requests::*;
 use crate::harness::approvers::poll_request;
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::telemetry;
 use crate::signing::export_logs;
 use std::collections::BTreeSet;

@@ -182,7 +182,10 @@ async fn freeze_blocks_the_scheduled_destruction_of_a_kek_version() {
         change(&client, "other", KekChange::Destroy(KekNumber(number), seconds)).await.unwrap();
         wait_destroyed(&client, "other", number).await;
     }
-    assert_eq!((state(&client, "vault", 2).await.as_str(), destroyed_count(&cluster.at(0)).await), ("pending-destruction", 2));
+    assert_eq!(
+        (state(&client, "vault", 2).await.as_str(), destroyed_count(&cluster.at(0)).await),
+        ("pending-destruction", 2)
+    );
     assert_eq!(reason(change(&client, "vault", KekChange::Cancel(KekNumber(2))).await), Reason::Frozen);
     unfreeze(&client, &key_scope("vault"), &[&frozen]).await.unwrap();
     wait_destroyed(&client, "vault", 2).await;

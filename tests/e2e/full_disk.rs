@@ -4,9 +4,9 @@
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
+use crate::harness::telemetry;
 use crate::harness::vault::found_in_files;
 use crate::harness::wait::wait_until;
-use crate::harness::telemetry;
 use std::path::PathBuf;
 use tally_client::{ClientError, RequestParams, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
@@ -35,8 +35,8 @@ impl Disks {
         nodes.iter().for_each(|i| std::fs::write(&self.files[*i], with).unwrap());
     }
 
-    /// Checks that a call was refused with `STORAGE`, and waits until the other nodes have left its session too. Returns
-    /// the peer that the refusal names.
+    /// Checks that a call was refused with `STORAGE`, and waits until the other nodes have left its session too.
+    /// Returns the peer that the refusal names.
     async fn assert_storage_error<T: std::fmt::Debug>(&self, outcome: Result<T, ClientError>) -> Option<String> {
         let error = outcome.unwrap_err();
         let refused = error.refused().unwrap();
@@ -67,7 +67,8 @@ impl Disks {
     fn assert_cause_logged(&self, i: usize, failpoint: &str) {
         let log = self.cluster.log_of(i);
         assert!(
-            log.contains("cannot write to the store") && log.contains(&format!("full: simulated at failpoint {failpoint}")),
+            log.contains("cannot write to the store")
+                && log.contains(&format!("full: simulated at failpoint {failpoint}")),
             "{log}"
         );
     }

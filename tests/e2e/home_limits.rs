@@ -3,8 +3,8 @@
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::states::wait_key_active;
 use crate::harness::vault::*;
 use crate::signing::export_logs;
@@ -14,8 +14,8 @@ use tally_client::{Client, ClientError, RequestParams, RequestState};
 use tally_domain::facts::{Facts, MessageFacts};
 use tally_domain::vote::{HomeTask, VoteBody};
 use tally_domain::{
-    Attempt, Charge, Reservations, Digest, HsmScheme, Intent, Interval, BucketReservation, Purpose, Reason, RequestId, Scope,
-    UnixMillis,
+    Attempt, BucketReservation, Charge, Digest, HsmScheme, Intent, Interval, Purpose, Reason, RequestId, Reservations,
+    Scope, UnixMillis,
 };
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
 use tally_proto::v1;
@@ -110,7 +110,10 @@ async fn remaining_budget(client: &Client) -> usize {
 async fn certificate_counts(cluster: &Cluster, node: usize) -> (usize, usize) {
     let entries = &export_logs(cluster).await[node].entries;
     let count = |is: fn(&EventBody) -> bool| entries.iter().filter(|l| is(&Event::from_entry(l).unwrap().body)).count();
-    (count(|description| matches!(description, EventBody::Certified { .. })), count(|description| matches!(description, EventBody::Voted { .. })))
+    (
+        count(|description| matches!(description, EventBody::Certified { .. })),
+        count(|description| matches!(description, EventBody::Voted { .. })),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -341,7 +344,11 @@ async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation()
     let (intent, good) = (sealed.intent(), vote_body(&bundle, sealed.intent(), 0));
     assert_eq!(raw::reason_and_code(send_request(1, intent, &good).await).1, Reason::ProtocolViolation, "not the home");
     let of_a_session = VoteBody { session: Digest([1; 32]), ..good.clone() };
-    assert_eq!(raw::reason_and_code(send_request(0, intent, &of_a_session).await).1, Reason::KeyNotFound, "no threshold key");
+    assert_eq!(
+        raw::reason_and_code(send_request(0, intent, &of_a_session).await).1,
+        Reason::KeyNotFound,
+        "no threshold key"
+    );
     let another_rule = HomeTask { rule: "another".into(), ..task_of(&good) };
     let other_digest = HomeTask { digest: Digest([9; 32]), ..task_of(&good) };
     let other_home = HomeTask { home: home(1), ..task_of(&good) };

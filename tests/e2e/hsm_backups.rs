@@ -8,17 +8,17 @@ use crate::harness::cluster::Cluster;
 use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::{create_hsm, in_hsm_of, key, reason, sign};
 use crate::harness::sinks;
-use crate::harness::vault::{self, bytes, create_kek, ledger, unwrap_with, unwrap_blob, wrap};
-use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::telemetry::metric_value;
-use crate::standby::{add_standby, index_keys, connect_to_standby};
-use crate::kek_lifecycle::{wait_destroyed, crash_at};
+use crate::harness::vault::{self, bytes, create_kek, ledger, unwrap_blob, unwrap_with, wrap};
+use crate::harness::wait::{wait_for, wait_until};
+use crate::kek_lifecycle::{crash_at, wait_destroyed};
+use crate::standby::{add_standby, connect_to_standby, index_keys};
 use tally_client::{BackupItem, BackupsInfo, Client, RequestParams};
 use tally_domain::ports::hsm::VaultHsm as _;
-use tally_domain::token::{Reuse, CardToken};
+use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{Digest, HsmScheme, KekChange, KekNumber, PublicKey, Purpose, Reason, SecretBytes};
 use tally_node::timings::Task;
-use tally_tokenization::spec::{Reversibility, Mode};
+use tally_tokenization::spec::{Mode, Reversibility};
 use tally_tokenization::{DomainChange, DomainSpec};
 
 /// Enough cards for more than one backup page.

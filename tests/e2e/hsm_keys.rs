@@ -1,8 +1,8 @@
 //! HSM keys are generated and used at their home node, are known to every node, and keep their name permanently.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::states::wait_key_active;
 use crate::signing::export_logs;
 use aws_lc_rs::signature::{
@@ -16,7 +16,8 @@ use tally_domain::{
 };
 use tally_proto::v1;
 
-const SCHEMES: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
+const SCHEMES: [HsmScheme; 4] =
+    [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 
 fn message(name: &str, text: &str) -> RequestParams {
     RequestParams::sign_message(key(name), text.as_bytes().to_vec())
@@ -200,7 +201,10 @@ async fn key_name_is_unique_across_clients_and_nodes() {
         let outcomes = futures_util::future::join_all(wishes.iter().map(wish)).await;
         let created: Vec<_> = outcomes.iter().filter_map(|o| o.as_ref().ok()).collect();
         assert!(created.len() <= 1, "{outcomes:?}");
-        assert!(outcomes.iter().filter_map(|o| o.as_ref().err()).all(|e| has_reason(e, Reason::KeyExists)), "{outcomes:?}");
+        assert!(
+            outcomes.iter().filter_map(|o| o.as_ref().err()).all(|e| has_reason(e, Reason::KeyExists)),
+            "{outcomes:?}"
+        );
         for i in 0..3 {
             let displayed = cluster.at(i).key(&key(&name)).await.ok();
             let active = displayed.filter(|k| k.state == "active").and_then(|k| k.to_public_key());

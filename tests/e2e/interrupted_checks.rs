@@ -3,8 +3,8 @@
 
 use crate::bans::{Pair, spawn_requests};
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::replicas::{self, client_at, owner};
+use crate::harness::requests::*;
 use crate::harness::wait::wait_until;
 use crate::harness::{ports, telemetry};
 use crate::presignatures::permit_refresh;
@@ -90,9 +90,13 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
     for times in 1..=2 {
         // Pause before the vote, which would remove the session's pending-check record.
         let (vote, first) = (pair.cluster.pause_at(0, "vote.before"), u64::from(times) * 100);
-        let calls = [spawn_requests(&pair.cluster, 0, first..first + 2), spawn_requests(&pair.cluster, 1, first + 2..first + 4)];
+        let calls = [
+            spawn_requests(&pair.cluster, 0, first..first + 2),
+            spawn_requests(&pair.cluster, 1, first + 2..first + 4),
+        ];
         vote.wait_reached().await;
-        wait_until("4 sessions are open", async || telemetry::metric_value(&pair.cluster, 0, "tally_sessions") >= 4.0).await;
+        wait_until("4 sessions are open", async || telemetry::metric_value(&pair.cluster, 0, "tally_sessions") >= 4.0)
+            .await;
         pair.cluster.kill(0);
         drop((calls, vote));
         // The second node is left waiting, which is no interruption of its own.

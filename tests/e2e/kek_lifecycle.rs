@@ -14,7 +14,12 @@ pub async fn wait_destroyed(client: &Client, name: &str, number: u32) {
 }
 
 /// Restarts a node with the failpoint `failpoint`, runs `work` to trigger it, and restarts the node after it dies.
-pub async fn crash_at<T>(cluster: &mut Cluster, node: usize, failpoint: &str, work: impl AsyncFnOnce(Client) -> T) -> T {
+pub async fn crash_at<T>(
+    cluster: &mut Cluster,
+    node: usize,
+    failpoint: &str,
+    work: impl AsyncFnOnce(Client) -> T,
+) -> T {
     cluster.kill(node);
     cluster.launch(node, &[("TALLY_FAILPOINT", failpoint)]);
     cluster.wait_serving(node).await;

@@ -3,15 +3,15 @@
 
 use crate::cards_keys::connect_to_hsm;
 use crate::freezes::{freeze, key_scope, unfreeze};
+use crate::harness::approvers::*;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
-use crate::harness::approvers::*;
 use crate::harness::sinks;
-use crate::harness::{cards, raw, released, vault, telemetry};
+use crate::harness::{cards, raw, released, telemetry, vault};
 use crate::signing::export_logs;
 use serde_json::{Value, json};
 use tally_audit::verify::{TrustedInputs, verify_together};
-use tally_client::{Client, ClientError, RetiredKey, RequestParams, RequestState};
+use tally_client::{Client, ClientError, RequestParams, RequestState, RetiredKey};
 use tally_domain::approval::Verdict;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::RetirementState;
@@ -79,7 +79,8 @@ async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
 }
 
 pub async fn wait_for_key_state(cluster: &Cluster, i: usize, name: &str, state: &str) {
-    poll_request(cluster, i, state, async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == state)).await;
+    poll_request(cluster, i, state, async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == state))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,14 +3,21 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use std::collections::BTreeSet;
-use tally_client::{ClientError, RequestParams, RequestState, SignedIntent, Signed};
+use tally_client::{ClientError, RequestParams, RequestState, Signed, SignedIntent};
 use tally_domain::RequestId;
 
 const FAILPOINTS: [&str; 6] =
     ["vote.before", "vote.after", "release.before", "release.after", "complete.before", "complete.after"];
 
 /// Kills `victim` at `failpoint` while node 1 leads, with all three nodes up or only the two that sign.
-pub async fn crash_at(cluster: &mut Cluster, id: RequestId, params: RequestParams, failpoint: &str, victim: usize, third: bool) {
+pub async fn crash_at(
+    cluster: &mut Cluster,
+    id: RequestId,
+    params: RequestParams,
+    failpoint: &str,
+    victim: usize,
+    third: bool,
+) {
     let client = cluster.client("payouts-1");
     let intent = client.seal(params.request_id(id)).unwrap();
     let early = if third && victim != 0 {
@@ -44,8 +51,8 @@ pub async fn crash_at(cluster: &mut Cluster, id: RequestId, params: RequestParam
     }
 }
 
-/// The leader draws its partner among the reachable nodes. So the third node starts only when the victim has been chosen
-/// and is paused at `failpoint`.
+/// The leader draws its partner among the reachable nodes. So the third node starts only when the victim has been
+/// chosen and is paused at `failpoint`.
 async fn kill_member_beside_a_spare(
     cluster: &mut Cluster,
     intent: &SignedIntent,
@@ -82,7 +89,8 @@ async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
     create_fast(&client).await;
     create_hot(&client).await;
     for (n, failpoint) in (1u8..).zip(FAILPOINTS) {
-        crash_at(&mut cluster, RequestId([n; 16]), message_params(&format!("leader {failpoint}")), failpoint, 0, true).await;
+        crash_at(&mut cluster, RequestId([n; 16]), message_params(&format!("leader {failpoint}")), failpoint, 0, true)
+            .await;
     }
     for (n, failpoint) in (50u8..).zip(["release.before", "release.after"]) {
         crash_at(&mut cluster, RequestId([n; 16]), pay(n.into(), 10), failpoint, 1, false).await;

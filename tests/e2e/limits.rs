@@ -1,14 +1,14 @@
 //! Limits in real processes: three signers and two witnesses, of whom four must agree.
 
-use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::requests::*;
 use crate::harness::approvers::poll_request;
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::raw::{self, reason_and_code};
-use crate::harness::vault::verify_audit_logs;
+use crate::harness::requests::*;
 use crate::harness::telemetry;
+use crate::harness::vault::verify_audit_logs;
 use crate::limits_votes::VoteRequester;
 use std::collections::BTreeMap;
-use tally_client::{Client, ClientError, RequestState, SignedIntent, Signed};
+use tally_client::{Client, ClientError, RequestState, Signed, SignedIntent};
 use tally_domain::{Reason, RequestId};
 use tonic::Code;
 
@@ -146,7 +146,8 @@ async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_re
     }
     for node in 0..3 {
         let reported = cluster.at(node).explain(third.request_id()).await;
-        let verdicts = reported.map(|t| t.decisions.into_iter().map(|d| d.verdict).collect::<Vec<_>>()).unwrap_or_default();
+        let verdicts =
+            reported.map(|t| t.decisions.into_iter().map(|d| d.verdict).collect::<Vec<_>>()).unwrap_or_default();
         assert!(verdicts.len() <= 1 && verdicts.iter().all(|verdict| verdict == "permit"), "node {node}: {verdicts:?}");
         assert!(node != 0 || verdicts.len() == 1);
     }
@@ -190,7 +191,8 @@ async fn node_with_a_day_of_clock_skew_is_reported_and_the_others_continue() {
         // next.
         sign(&client.rotated(node), message_params(&format!("without node {node}"))).await.unwrap();
         if node == 2 {
-            let (reason, facts) = error_details(sign(&cluster.at(node), message_params("to the one that is off")).await);
+            let (reason, facts) =
+                error_details(sign(&cluster.at(node), message_params("to the one that is off")).await);
             assert_eq!((reason, facts["node"].as_str()), (Reason::ClockSkew, "node-3"), "{facts:?}");
             cluster.kill(node);
             cluster.launch(node, &[]);
@@ -222,7 +224,11 @@ async fn hung_voters_are_reported_and_blocked_requests_resume_when_they_respond(
     let (reason, facts) = error_details(cluster.at(0).sign(&first).await);
     assert_eq!((reason, unreachable(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
     let resubmitted = error_details(client.sign(&first).await);
-    assert_eq!((resubmitted.0, unreachable(&resubmitted.1).as_str()), (Reason::Voters, "node-4,node-5"), "{resubmitted:?}");
+    assert_eq!(
+        (resubmitted.0, unreachable(&resubmitted.1).as_str()),
+        (Reason::Voters, "node-4,node-5"),
+        "{resubmitted:?}"
+    );
     // Once the node knows that the voters are unreachable, it reserves nothing more for the request.
     let is_known = async |c: Client| {
         let peers = c.node().await.ok()?.peers;

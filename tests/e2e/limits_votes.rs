@@ -2,20 +2,20 @@
 //! that differs from what it would charge itself.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_client::{Client, SignedIntent};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Attempt, Charge, Reservations, Digest, Interval, LimitId, BucketReservation, BucketId, NodeName, Reason, RequestId, Tenant,
-    UnixMillis,
+    Attempt, BucketId, BucketReservation, Charge, Digest, Interval, LimitId, NodeName, Reason, RequestId, Reservations,
+    Tenant, UnixMillis,
 };
 use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
-use tally_signer::admit::{SignRequest, verify_intent, subject};
+use tally_signer::admit::{SignRequest, subject, verify_intent};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -139,7 +139,10 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
     let last_unit = [(COUNT - 1).to_be_bytes(), COUNT.to_be_bytes()].concat();
     let at = bytes.windows(32).position(|w| w == last_unit).unwrap();
     bytes[at..at + 32].copy_from_slice(&[COUNT.to_be_bytes(), (COUNT + 1).to_be_bytes()].concat());
-    assert_eq!(reason_and_code(requester.request_vote(requester.request(&intent, bytes)).await), (Code::InvalidArgument, Reason::Malformed));
+    assert_eq!(
+        reason_and_code(requester.request_vote(requester.request(&intent, bytes)).await),
+        (Code::InvalidArgument, Reason::Malformed)
+    );
     let violation = (Code::InvalidArgument, Reason::ProtocolViolation);
     for wrong in [
         reservations(&Charge { max: COUNT + 1, ..right.clone() }, COUNT),

@@ -46,7 +46,8 @@ pub fn list_params(digests: &[RawDigest]) -> RequestParams {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
-    let mut cluster = Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
+    let mut cluster =
+        Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
     let client = cluster.client("payouts-1");
     create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
     let (requested, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
@@ -69,7 +70,10 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
         (list_params(&digests(101)), "101 signatures, but the maximum is 100"),
         (list_params(&[]), "empty"),
         (list_params(&zero), "digest 2:"),
-        (list_params(&requested).path(DerivationPath::parse("m/1").unwrap()), "m/0/1 does not begin with the request's path m/1"),
+        (
+            list_params(&requested).path(DerivationPath::parse("m/1").unwrap()),
+            "m/0/1 does not begin with the request's path m/1",
+        ),
     ] {
         let error = sign(&client, wrong).await.unwrap_err();
         assert!(error.refused().unwrap().metadata["detail"].contains(why), "{error}");
@@ -93,7 +97,8 @@ async fn rules_and_limits_see_each_digest(cluster: &Cluster) {
     let client = cluster.client("payouts-2");
     create(&client, "counted", Scheme::Taproot, Purpose::Raw).await;
     create_hsm(&client, "stamp", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Raw)).await.unwrap();
-    let signs = async |name, digests: &[RawDigest]| sign(&client, RequestParams::sign_raw_list(key(name), digests)).await;
+    let signs =
+        async |name, digests: &[RawDigest]| sign(&client, RequestParams::sign_raw_list(key(name), digests)).await;
     assert_eq!(reason(signs("counted", &digests(4)).await), Reason::PolicyDenied, "the fourth has scripts");
     assert_eq!(reason(signs("stamp", &digests(2)).await), Reason::ParameterRange, "an HSM's key has no children");
     let three: Vec<_> =

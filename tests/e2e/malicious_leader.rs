@@ -2,15 +2,16 @@
 //! specific reason.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use std::collections::HashMap;
 use tally_client::SignedIntent;
 use tally_domain::dsse::{Envelope, Signature};
 use tally_domain::key::{KeyCertificate, KeyState};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Attempt, Charge, Reservations, Digest, Interval, LimitId, BucketReservation, BucketId, NodeName, Reason, RequestId, UnixMillis,
+    Attempt, BucketId, BucketReservation, Charge, Digest, Interval, LimitId, NodeName, Reason, RequestId, Reservations,
+    UnixMillis,
 };
 use tally_policy::Bundle;
 use tally_proto::v1;
@@ -182,10 +183,16 @@ async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_matc
             "the reservation on limit three does not match this node's charge",
         ),
         (
-            VoteBody { reservations: Some(reservations(&Charge { window_ms: 1_000, ..charge() }, 0, now())), ..good.clone() },
+            VoteBody {
+                reservations: Some(reservations(&Charge { window_ms: 1_000, ..charge() }, 0, now())),
+                ..good.clone()
+            },
             "the reservation on limit three does not match this node's charge",
         ),
-        (witness.body(&second, reservations(&charge(), 0, now())), "the requested vote does not match this node's own decision"),
+        (
+            witness.body(&second, reservations(&charge(), 0, now())),
+            "the requested vote does not match this node's own decision",
+        ),
         (
             VoteBody { bundle: Digest::of(b"an older one"), ..good.clone() },
             "the requested vote does not match this node's own decision",

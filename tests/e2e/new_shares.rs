@@ -5,16 +5,16 @@ mod kills;
 
 use crate::cards_keys::connect_to_hsm;
 use crate::harness::admins::now;
+use crate::harness::approvers::*;
 use crate::harness::cluster::{Cluster, ClusterSpec, tallyd};
 use crate::harness::requests::*;
-use crate::harness::approvers::*;
 use crate::harness::sinks;
 use crate::harness::states::{LONG_S, wait_all_connected, wait_sessions_idle};
 use crate::key_retirement::{stored, tally};
 use crate::signing::export_logs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_audit::verify::{TrustedInputs, verify_together};
-use tally_client::{Client, ClientError, NewShares, RequestParams, SignedIntent, Signed};
+use tally_client::{Client, ClientError, NewShares, RequestParams, Signed, SignedIntent};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
@@ -72,7 +72,8 @@ async fn change(cluster: &Cluster, name: &str, change: ShareChange) -> Result<Ne
 /// Waits until all nodes except those in `unreachable` have switched epochs and erased their old shares. The request is
 /// idempotent and its response names the lagging nodes, so it serves as the probe. Every call must succeed.
 async fn wait_confirmed(cluster: &Cluster, i: usize, intent: &SignedIntent, unreachable: &[NodeName]) -> NewShares {
-    let by_all = async |_| Some(submit_change(cluster, i, intent).await.unwrap()).filter(|done| done.behind == unreachable);
+    let by_all =
+        async |_| Some(submit_change(cluster, i, intent).await.unwrap()).filter(|done| done.behind == unreachable);
     poll_request(cluster, i, "all that run must confirm the switch", by_all).await
 }
 
@@ -86,7 +87,8 @@ async fn change_and_confirm(cluster: &Cluster, name: &str, change: ShareChange) 
 async fn wait_for_newest_epoch(cluster: &Cluster, name: &str) {
     let newest = (0..cluster.nodes.len()).map(|i| record(cluster, i, name).epoch).max().unwrap();
     for i in 0..cluster.nodes.len() {
-        poll_request(cluster, i, "it must switch", async |_| (record(cluster, i, name).epoch >= newest).then_some(())).await;
+        poll_request(cluster, i, "it must switch", async |_| (record(cluster, i, name).epoch >= newest).then_some(()))
+            .await;
         wait_no_epoch_rows(cluster, i, "state = 'replaced'").await;
     }
 }
@@ -152,8 +154,11 @@ async fn keys_get_new_shares_and_keep_their_addresses() {
 
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     sinks::assert_emitted(&cluster, 0, &["key.reshared"]).await;
-    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]), &export_logs(&cluster).await)
-        .unwrap();
+    verify_together(
+        TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]),
+        &export_logs(&cluster).await,
+    )
+    .unwrap();
     for i in 0..5 {
         assert_eq!(cluster.at(i).node().await.unwrap().bans, []);
     }
@@ -183,7 +188,10 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
         for nonce in 0.. {
             let is_last = is_done.load(Ordering::Relaxed);
             assert_eq!(recover_public_key(&sign(&client, pay(nonce, 1)).await.unwrap()), hot);
-            assert_eq!(sign(&client, RequestParams::sign_message(key("tap"), b"hi".to_vec())).await.unwrap().public_key, tap);
+            assert_eq!(
+                sign(&client, RequestParams::sign_message(key("tap"), b"hi".to_vec())).await.unwrap().public_key,
+                tap
+            );
             verify_ed25519(fast, b"same key", &sign(&client, message_params("same key")).await.unwrap().signature);
             if is_last {
                 break;
@@ -235,7 +243,8 @@ async fn invalid_changes_are_refused_with_a_reason(cluster: &mut Cluster) {
     cluster.kill(2);
     let (exit, reported) = tally(cluster, "key refresh fast");
     assert!(
-        exit == 5 && ["PARTICIPANTS", r#""waits_for":"node-3""#, "until"].iter().all(|w| reported.to_string().contains(w)),
+        exit == 5
+            && ["PARTICIPANTS", r#""waits_for":"node-3""#, "until"].iter().all(|w| reported.to_string().contains(w)),
         "{reported}"
     );
     // A reshare can drop an unreachable holder, which catches up when it returns.
@@ -281,7 +290,11 @@ async fn prepared_shares_are_activated_or_discarded(cluster: &mut Cluster, fast:
     assert_eq!(record(cluster, 1, "fast"), before);
     for _ in 0..2 {
         let (_, reported) = tally(cluster, &format!("key refresh fast --request-id {taken}"));
-        assert_eq!((&reported["verdict"], &reported["epoch"]), (&"switched".into(), &(before.epoch.0 + 1).into()), "{reported}");
+        assert_eq!(
+            (&reported["verdict"], &reported["epoch"]),
+            (&"switched".into(), &(before.epoch.0 + 1).into()),
+            "{reported}"
+        );
     }
     wait_for_newest_epoch(cluster, "fast").await;
     assert_eq!(stored(cluster, 1, "sealed_share FROM key", "fast"), share);
@@ -324,7 +337,9 @@ async fn reshare_needs_approval_and_key_can_still_be_retired(cluster: &Cluster) 
     // Only one holder stays, so a departing holder must also act as a dealer.
     assert_eq!(submit_change(cluster, 0, &intent).await.unwrap().rule.as_deref(), Some("no-spare"));
     wait_for_newest_epoch(cluster, "tap").await;
-    signature(cluster, 4, &client.seal(RequestParams::sign_message(key("tap"), b"hi".to_vec())).unwrap()).await.unwrap();
+    signature(cluster, 4, &client.seal(RequestParams::sign_message(key("tap"), b"hi".to_vec())).unwrap())
+        .await
+        .unwrap();
 
     let late = change_intent(cluster, "tap", reshare(2, &[0, 1, 2]));
     prepare_shares(cluster, &late).await;

@@ -3,16 +3,16 @@
 mod commands;
 mod joining;
 
-use crate::freezes::{freeze, wait_for_freezes, key_scope, unfreeze};
-use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, wait_active, propose};
-use crate::harness::cluster::{CLUSTER, Cluster};
-use crate::harness::requests::*;
+use crate::freezes::{freeze, key_scope, unfreeze, wait_for_freezes};
+use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, propose, wait_active};
 use crate::harness::approvers::poll_request;
+use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
-use tally_audit::verify::{TrustedInputs, BundleProblem, WarningKind, Problem, verify_together};
+use tally_audit::verify::{BundleProblem, Problem, TrustedInputs, WarningKind, verify_together};
 use tally_client::{Client, RequestParams};
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1::{self, peer_service_client::PeerServiceClient};

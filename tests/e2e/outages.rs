@@ -1,12 +1,12 @@
 //! Unreachable nodes. With t live nodes, signing works. With fewer, requests fail with a reason and leave nothing half
 //! done.
 
-use crate::freezes::{freeze, wait_for_freezes, key_scope};
+use crate::freezes::{freeze, key_scope, wait_for_freezes};
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::states::wait_all_connected;
-use crate::harness::wait::wait_until;
 use crate::harness::telemetry;
+use crate::harness::wait::wait_until;
 use tally_client::{RequestParams, RequestState};
 use tally_domain::{KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Threshold};
 
@@ -24,8 +24,10 @@ async fn cluster_signs_with_one_node_down_and_refuses_with_two_until_they_return
     }
 
     let reached = |peer: &str| format!("tally_peer_reachable{{peer=\"{peer}\"}}");
-    wait_until("node 1 reports node 2 as unreachable", async || telemetry::metric_value(&cluster, 0, &reached("node-2")) == 0.0)
-        .await;
+    wait_until("node 1 reports node 2 as unreachable", async || {
+        telemetry::metric_value(&cluster, 0, &reached("node-2")) == 0.0
+    })
+    .await;
     assert_eq!(telemetry::metric_value(&cluster, 0, &reached("node-3")), 1.0);
 
     cluster.kill(2);

@@ -3,10 +3,10 @@
 
 use crate::harness::certs::IssuedCert;
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
-use crate::harness::wait::wait_until;
+use crate::harness::requests::*;
 use crate::harness::telemetry;
+use crate::harness::wait::wait_until;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use h2::client::{ResponseFuture, SendRequest};
@@ -102,7 +102,8 @@ async fn hostile_connections_and_messages_do_no_harm() {
     assert_healthy(&cluster.at(0), "beside slow heads").await;
     drop((idle, slow));
     let connections = || telemetry::metric_value(&cluster, 0, "tally_connections");
-    wait_until("the slow caller may connect again", async || connections() < f64::from(CONNECTIONS_PER_CLIENT) / 2.0).await;
+    wait_until("the slow caller may connect again", async || connections() < f64::from(CONNECTIONS_PER_CLIENT) / 2.0)
+        .await;
 
     // Rapid reset: the node closes the connection and survives.
     let (mut send, connection) =
@@ -182,7 +183,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     let intent = Some(raw::envelope_of(&client.seal(message_params("in a hurry").request_id(hurried)).unwrap()));
     let gone = refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
     assert!(matches!(gone.code(), Code::DeadlineExceeded | Code::Cancelled), "{gone:?}");
-    wait_until("the work has ended", async || telemetry::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0).await;
+    wait_until("the work has ended", async || telemetry::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0)
+        .await;
     cluster.set_paused(1, false);
     cluster.set_paused(2, false);
     assert_healthy(&client, "after all that").await;
@@ -196,8 +198,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     assert_eq!(reason(client.request(late).await), Reason::RequestNotFound);
 }
 
-/// One client begins more calls than it may have. A call takes its slot before its message is read, and the messages are
-/// held back, so no call can end and make room: exactly the surplus is shed, however fast the node is.
+/// One client begins more calls than it may have. A call takes its slot before its message is read, and the messages
+/// are held back, so no call can end and make room: exactly the surplus is shed, however fast the node is.
 async fn flood(cluster: &Cluster) {
     let (hog, client_cert) = (cluster.client("payouts-2"), &cluster.clients["payouts-2"].tls);
     let seal = |i| Some(raw::envelope_of(&hog.seal(message_params(&format!("flood {i}"))).unwrap()));
@@ -247,7 +249,12 @@ async fn flood(cluster: &Cluster) {
 }
 
 /// Returns node 1's response to a call whose deadline has passed on arrival. The caller still waits for the response.
-pub async fn call_past_deadline(cluster: &Cluster, client_cert: &IssuedCert, method: &str, message: &impl prost::Message) -> tonic::Status {
+pub async fn call_past_deadline(
+    cluster: &Cluster,
+    client_cert: &IssuedCert,
+    method: &str,
+    message: &impl prost::Message,
+) -> tonic::Status {
     refusal_within("0n", cluster, client_cert, method, message).await
 }
 

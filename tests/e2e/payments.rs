@@ -1,10 +1,12 @@
 //! Files of bank payments: decoded, decided and signed byte for byte, or refused.
 
 use crate::cancelled::tally_json;
+use crate::harness::approvers::{
+    BundleApprovers, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts,
+};
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::requests::*;
-use crate::harness::approvers::{BundleApprovers, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts};
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
 use tally_audit::verify::{TrustedInputs, verify_together};
@@ -84,7 +86,10 @@ async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     assert_eq!(raw::reason_and_code(send(0, raw::envelope_of(&intent)).await).1, Reason::ContentMissing);
     assert_eq!(client.simulate(&intent, None).await.unwrap().verdict, "permit");
     let signed = client.sign(&intent).await.unwrap();
-    assert_eq!((recover_public_key(&signed), &signed.signed_bytes[..]), (hot.clone(), &Digest::of(small.as_bytes()).0[..]));
+    assert_eq!(
+        (recover_public_key(&signed), &signed.signed_bytes[..]),
+        (hot.clone(), &Digest::of(small.as_bytes()).0[..])
+    );
     assert_eq!(cluster.at(2).batch_sign(std::slice::from_ref(&intent)).await.remove(0).unwrap(), signed);
     let explained = client.explain(intent.request_id()).await.unwrap();
     assert_eq!(explained.decisions[0].again.as_ref().unwrap().verdict, "permit");
@@ -127,7 +132,9 @@ async fn uploads_are_checked_and_private(cluster: &Cluster, logged: &str) {
         let sha256 = Digest::of(whole.as_bytes()).0.into();
         let request = v1::PutContentRequest { sha256, size: size as u64, offset, piece: chunk.into() };
         let response = ContentServiceClient::new(channel.clone()).put_content(request).await;
-        response.map(|response| response.into_inner().received).map_err(|status| raw::reason_and_code::<()>(Err(status)).1)
+        response
+            .map(|response| response.into_inner().received)
+            .map_err(|status| raw::reason_and_code::<()>(Err(status)).1)
     };
     assert_eq!(put(logged, logged.len(), 0, "").await, Ok(0));
     let by_its_hash = raw::envelope_of(&cluster.client("payouts-2").seal(payment(logged)).unwrap());

@@ -2,11 +2,11 @@
 //! Anything else gets a typed error.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use crate::harness::states::wait_sessions_idle;
-use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::telemetry;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::hsm_faults::Faults;
 use tally_client::{RequestParams, SignedIntent};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};

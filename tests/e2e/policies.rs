@@ -3,14 +3,14 @@
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{CLUSTER, Cluster};
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use crate::harness::wait::wait_until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tally_audit::verify::{TrustedInputs, WarningKind, Report, verify_together};
+use tally_audit::verify::{Report, TrustedInputs, WarningKind, verify_together};
 use tally_client::{Client, RequestParams};
 use tally_domain::Reason;
 use tally_domain::activation::BundleName;
@@ -46,7 +46,8 @@ async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() 
                     }
                     // Both bundles permit short messages, so a bundle change in mid-request must cause no failure.
                     let text = format!("{i} {n}");
-                    let result = sign(&node, message_params(&text)).await.unwrap_or_else(|e| panic!("node {i}, {n}: {e}"));
+                    let result =
+                        sign(&node, message_params(&text)).await.unwrap_or_else(|e| panic!("node {i}, {n}: {e}"));
                     verify_ed25519(&fast, text.as_bytes(), &result.signature);
                     signed.fetch_add(1, Ordering::Relaxed);
                 }
@@ -76,8 +77,12 @@ async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() 
     verify_logs(&cluster, &[&first, &restrictive]).await;
     // Without the second bundle's signatures the logs prove nothing.
     let logs = crate::signing::export_logs(&cluster).await;
-    let findings = verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles(&[&first])), &logs).unwrap_err();
-    assert!(findings.iter().any(|f| f.to_string().contains("does not appear in any log with valid signatures")), "{findings:?}");
+    let findings = verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles(&[&first])), &logs)
+        .unwrap_err();
+    assert!(
+        findings.iter().any(|f| f.to_string().contains("does not appear in any log with valid signatures")),
+        "{findings:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

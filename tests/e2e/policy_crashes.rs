@@ -212,7 +212,10 @@ async fn first_bundle_must_be_pinned_sufficiently_signed_and_within_its_validity
     let other = first.next(2, RESTRICTIVE, &[ALICE, BOB]);
     std::fs::write(&file, other.bytes()).unwrap();
     let output_text = expect_start_failure(tallyd(&config));
-    assert!(output_text.contains("is not the one that [policy] pins") && output_text.contains(&first.digest().to_string()), "{output_text}");
+    assert!(
+        output_text.contains("is not the one that [policy] pins") && output_text.contains(&first.digest().to_string()),
+        "{output_text}"
+    );
     std::fs::write(&file, b"[policy]").unwrap();
     let output_text = expect_start_failure(tallyd(&config));
     assert!(output_text.contains("is not a signed policy bundle"), "{output_text}");

@@ -2,9 +2,9 @@
 //! consume nothing.
 
 use crate::harness::admins::{self, *};
+use crate::harness::approvers::*;
 use crate::harness::cards::*;
 use crate::harness::requests::*;
-use crate::harness::approvers::*;
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, UnixMillis};
 
@@ -138,14 +138,18 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
     submit_verdict(&node, rejected, "bob", Verdict::Reject).await.unwrap();
 
     let reported = node.explain(signed).await.unwrap();
-    let said: Vec<_> = reported.said.iter().map(|s| (s.person.as_str(), s.verdict.as_str(), s.void.as_deref())).collect();
+    let said: Vec<_> =
+        reported.said.iter().map(|s| (s.person.as_str(), s.verdict.as_str(), s.void.as_deref())).collect();
     assert_eq!(said, [("alice", "approved", None), ("bob", "approved", None)]);
     let verdicts: Vec<_> = reported.decisions.iter().map(|d| (d.verdict.as_str(), d.reason.as_deref())).collect();
     assert_eq!(verdicts, [("deny", Some("APPROVALS_REQUIRED")), ("permit", None)]);
     assert_eq!(reported.decisions[1].again.as_ref().unwrap().verdict, "permit", "by what they had said by then");
     assert_eq!(reported.outcome.unwrap().state, "completed");
     let reported = node.explain(waits).await.unwrap().outcome.unwrap();
-    assert_eq!((reported.state.as_str(), reported.missing), ("awaiting-approval", vec!["minutes: 1 of treasury".to_owned()]));
+    assert_eq!(
+        (reported.state.as_str(), reported.missing),
+        ("awaiting-approval", vec!["minutes: 1 of treasury".to_owned()])
+    );
     assert_eq!(node.explain(rejected).await.unwrap().outcome.unwrap().state, "rejected");
     let requests = node.simulate(&client.seal(board_message("another")).unwrap(), None).await.unwrap();
     let approvers: Vec<_> = requests.approvers.iter().map(|approver| approver.as_str()).collect();

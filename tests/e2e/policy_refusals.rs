@@ -1,10 +1,10 @@
 //! Bundles that are rejected over gRPC, each with a status code, a reason and an actionable message.
 
 use crate::harness::admins::{self, *};
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::sinks;
-use crate::harness::states::{LONG_S, wait_for_clock, restart_ahead};
+use crate::harness::states::{LONG_S, restart_ahead, wait_for_clock};
 use std::collections::BTreeMap;
 use tally_domain::Reason;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
@@ -98,13 +98,22 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
     let orphan = raw_bundle(&first, &next, |b| b.previous = vec![7; 32]);
     let back = raw_bundle(&first, &next, |b| b.version = 0);
     let elsewhere = raw_bundle(&first, &next, |b| b.cluster = "other".into());
-    let cedar = next_with_file(&first, "policy.cedar", "@id(\"a\")\npermit (principal, action == Action::\"sgin\", resource);\n");
-    let limit = next_with_file(&first, "limits.toml", "[[limit]]\nid = \"day\"\nasset = \"DAI\"\nmax = \"10\"\nper = \"24h\"\n");
+    let cedar = next_with_file(
+        &first,
+        "policy.cedar",
+        "@id(\"a\")\npermit (principal, action == Action::\"sgin\", resource);\n",
+    );
+    let limit = next_with_file(
+        &first,
+        "limits.toml",
+        "[[limit]]\nid = \"day\"\nasset = \"DAI\"\nmax = \"10\"\nper = \"24h\"\n",
+    );
     let mut small = next.clone();
     let approved = text("policy.cedar").replace("@id(\"raw\")", "@id(\"raw\") @approvals(\"2 of risk\")");
     small.insert("policy.cedar".into(), approved.into_bytes());
     let group = raw_bundle(&first, &small, |_| {});
-    let nodes = next_with_file(&first, "roster.toml", &text("roster.toml").replace("role = \"signer\"", "role = \"witness\""));
+    let nodes =
+        next_with_file(&first, "roster.toml", &text("roster.toml").replace("role = \"signer\"", "role = \"witness\""));
     use Code::*;
     for (description, bundle, code, reason, phrase) in [
         ("one signature too few", too_few, PermissionDenied, Reason::BundleSignatures, "1 of the 2 required admins"),
@@ -112,7 +121,13 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
         ("a stranger", stranger, PermissionDenied, Reason::BundleSignatures, "does not belong to an admin"),
         ("expired", expired, FailedPrecondition, Reason::BundleExpired, "the bundle expired"),
         ("not yet", future, FailedPrecondition, Reason::BundleExpired, "not valid before"),
-        ("unknown schema", unknown_layout, InvalidArgument, Reason::BundleInvalid, "format 2, but this program reads format 1"),
+        (
+            "unknown schema",
+            unknown_layout,
+            InvalidArgument,
+            Reason::BundleInvalid,
+            "format 2, but this program reads format 1",
+        ),
         ("a gap", gap, FailedPrecondition, Reason::BundleChain, "version 99 does not follow"),
         ("another before it", orphan, FailedPrecondition, Reason::BundleChain, "does not follow"),
         ("a downgrade", back, FailedPrecondition, Reason::BundleDowngrade, "nodes never downgrade"),

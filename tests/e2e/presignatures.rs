@@ -4,8 +4,8 @@
 use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::wait::wait_until;
 use crate::harness::telemetry;
+use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;

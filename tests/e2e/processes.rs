@@ -2,8 +2,8 @@
 //! signing. Other operations fail with a reason until the process is replaced. No process outlives its node.
 
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
-use crate::harness::requests::*;
 use crate::harness::programs;
+use crate::harness::requests::*;
 use crate::harness::wait::{wait_for, wait_until};
 use crate::hsm_faults::Faults;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -131,7 +131,10 @@ fn missing_module_host_program_is_reported_with_its_expected_path() {
         command
     };
     let output_text = expect_start_failure(run(&alone));
-    assert!(output_text.contains(dir.path().join("hsmd").to_str().unwrap()) && output_text.contains("isolation"), "{output_text}");
+    assert!(
+        output_text.contains(dir.path().join("hsmd").to_str().unwrap()) && output_text.contains("isolation"),
+        "{output_text}"
+    );
     assert_eq!(output_text.trim().lines().count(), 1, "{output_text}");
 }
 

@@ -1,8 +1,8 @@
 //! Read calls and their access control: requests, keys, policy, nodes, logs, reflection and health.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use tally_client::RequestState;
 use tally_domain::{DerivationPath, Reason, RequestId};
 use tally_proto::v1;

@@ -2,10 +2,10 @@
 //! working.
 
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
+use crate::harness::approvers::{board_message, poll_request, submit_approval, submit_pending, wait_for_signature};
 use crate::harness::cluster::Cluster;
+use crate::harness::released::{self, Fixtures, LIMIT, current_program, program};
 use crate::harness::requests::*;
-use crate::harness::approvers::{submit_approval, submit_pending, wait_for_signature, board_message, poll_request};
-use crate::harness::released::{self, LIMIT, Fixtures, program, current_program};
 use crate::releases_output::assert_compatible;
 use std::path::PathBuf;
 use tally_client::Client;
@@ -66,7 +66,11 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
         async move {
             for n in 0..10 {
                 let text = format!("meanwhile {n}");
-                verify_ed25519(&fixtures.fast, text.as_bytes(), &sign(&client, message_params(&text)).await.unwrap().signature);
+                verify_ed25519(
+                    &fixtures.fast,
+                    text.as_bytes(),
+                    &sign(&client, message_params(&text)).await.unwrap().signature,
+                );
             }
         }
     });
@@ -136,7 +140,10 @@ async fn downgrade_if_schema_allows(cluster: &mut Cluster, fixtures: &Fixtures, 
         cluster.stop(2);
     } else {
         let output_text = cluster.refuses_to_start(2);
-        assert!(output_text.contains(&format!("schema {schema}")) && output_text.contains("run a newer program"), "{output_text}");
+        assert!(
+            output_text.contains(&format!("schema {schema}")) && output_text.contains("run a newer program"),
+            "{output_text}"
+        );
     }
     cluster.nodes[2].program = current_program("tallyd");
     cluster.launch(2, &[]);

@@ -1,17 +1,17 @@
 //! The current code opens the data directories that each release has written.
 //!
-//! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1` writes the newest
-//! one. Its last bundle has expired, so the admins sign the next one first.
+//! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1`
+//! writes the newest one. Its last bundle has expired, so the admins sign the next one first.
 
-mod since_0_2;
 mod record;
+mod since_0_2;
 
-use crate::freezes::{wait_for_freezes, key_scope};
+use crate::freezes::{key_scope, wait_for_freezes};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
+use crate::harness::released::{self, Fixtures, LIMIT};
 use crate::harness::requests::*;
-use crate::harness::released::{self, LIMIT, Fixtures};
 use crate::harness::wait::wait_for;
 use crate::harness::{ports, replicas};
 use serde_json::{Value, json};
@@ -225,7 +225,11 @@ async fn backed_up_and_refreshed(cluster: &Cluster, created: &Fixtures) {
     }
     released::check_signing(&cluster.client("payouts-1"), created, "refreshed").await;
     cluster.wait_for_share_backups().await;
-    let line = format!("tally-recover export hot medium-1 medium-2 --out hot.txt {} {}", recovery_share_args(0), recovery_share_args(1));
+    let line = format!(
+        "tally-recover export hot medium-1 medium-2 --out hot.txt {} {}",
+        recovery_share_args(0),
+        recovery_share_args(1)
+    );
     let joined = cluster.run_json(0, &line);
     assert_eq!((&joined["epoch"], &joined["public_key"]), (&json!(2), &json!(hex::encode(&created.hot))));
 }
@@ -237,7 +241,8 @@ async fn freeze_is_remembered(cluster: &Cluster, client: &Client, created: &Fixt
     }
     let freezes = client.freezes().await.unwrap();
     assert_eq!(freezes.len(), 1);
-    let lift = tally_client::RequestParams::unfreeze(&key_scope("tap"), freezes.into_iter().map(|f| f.name).collect()).unwrap();
+    let lift = tally_client::RequestParams::unfreeze(&key_scope("tap"), freezes.into_iter().map(|f| f.name).collect())
+        .unwrap();
     client.unfreeze(&client.seal(lift).unwrap()).await.unwrap();
     for i in 0..3 {
         wait_for_freezes(cluster, i, 0).await;

@@ -2,8 +2,8 @@
 //! also appear against current nodes. The current CLI must print it against both.
 
 use crate::harness::cluster::Cluster;
+use crate::harness::released::{Fixtures, current_program, program};
 use crate::harness::requests::usdc;
-use crate::harness::released::{Fixtures, program, current_program};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -89,7 +89,13 @@ const OFFLINE_CALLS: [Call; 6] = [
 pub type Output = BTreeMap<&'static str, BTreeSet<String>>;
 
 /// Runs each call, and returns the shape of its output.
-fn output(calls: &[Call], program: &Path, (label, phase): (&str, &str), cluster: &Cluster, created: &Fixtures) -> Output {
+fn output(
+    calls: &[Call],
+    program: &Path,
+    (label, phase): (&str, &str),
+    cluster: &Cluster,
+    created: &Fixtures,
+) -> Output {
     let (dir, run) = (cluster.dir.path(), format!("{label}-{phase}"));
     let drafted = format!("p-old-{phase}");
     std::fs::write(dir.join("text"), "said by a program").unwrap();

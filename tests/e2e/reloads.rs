@@ -4,8 +4,8 @@ use crate::harness::certs::{Authority, IssuedCert};
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
 use crate::harness::raw;
 use crate::harness::states::wait_for_clock;
-use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::telemetry;
+use crate::harness::wait::{wait_for, wait_until};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore};
@@ -125,8 +125,8 @@ async fn connect_twice(cluster: &Cluster, authority: &Authority, client_cert: &I
     [shake().await, shake().await]
 }
 
-/// cert-manager writes RSA as PKCS#1 unless told otherwise, and P-256 as SEC1; certbot writes PKCS#8. Kubernetes and certbot both give
-/// links into a folder, and renew by pointing a link at another one.
+/// cert-manager writes RSA as PKCS#1 unless told otherwise, and P-256 as SEC1; certbot writes PKCS#8. Kubernetes and
+/// certbot both give links into a folder, and renew by pointing a link at another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_keys_written_and_renewed_by_cert_manager_and_certbot_are_accepted() {
     let mut cluster = Cluster::prepare(1);
@@ -147,8 +147,9 @@ async fn tls_keys_written_and_renewed_by_cert_manager_and_certbot_are_accepted()
         let key = String::from_utf8(created.stdout).unwrap();
         assert!(key.starts_with(&format!("-----BEGIN {form}-----")), "{phrase}");
         let issue = |folder: String| {
-            let issued =
-                cluster.authority.renew(&uri, &IssuedCert { cert: String::new(), key: key.clone(), spki: String::new() });
+            let issued = cluster
+                .authority
+                .renew(&uri, &IssuedCert { cert: String::new(), key: key.clone(), spki: String::new() });
             std::fs::create_dir(dir.join(&folder)).unwrap();
             IssuedCert { cert: issued.cert + &cluster.authority.pem(), key: key.clone(), spki: String::new() }
                 .write(&dir.join(&folder), "tls");

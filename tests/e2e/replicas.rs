@@ -6,8 +6,8 @@ mod faults;
 use crate::freezes::{freeze, key_scope};
 use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
-use crate::harness::requests::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
+use crate::harness::requests::*;
 use crate::harness::wait::wait_for;
 use crate::harness::{ports, raw, vault};
 use tally_client::{Client, RequestParams, RequestState};
@@ -113,8 +113,9 @@ async fn one_result_and_no_stale_responses(cluster: &Cluster, direct: &Client, t
     let at_owner = cluster.at(0);
     for n in 0..10 {
         let (id, card) = cards::bind_card(direct, &nth_card(100 + n), None);
-        let params = RequestParams::tokens(key("cards"), "", tally_tokenization::Call::Tokenize { card: card.commitment() })
-            .request_id(id);
+        let params =
+            RequestParams::tokens(key("cards"), "", tally_tokenization::Call::Tokenize { card: card.commitment() })
+                .request_id(id);
         let intent = direct.seal(params).unwrap();
         let (here, there) = tokio::join!(direct.tokenize(&intent, &card), at_owner.tokenize(&intent, &card));
         assert_eq!(here.unwrap().token, there.unwrap().token, "one request at two replicas at once");

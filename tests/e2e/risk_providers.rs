@@ -1,10 +1,10 @@
 //! Risk providers' attestations in a real cluster, from the Python example and from `tally source sign`.
 
 use crate::cancelled::tally_json;
+use crate::harness::approvers::{submit_approval, wait_for_signature, wait_for_verdicts};
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, VENDOR};
 use crate::harness::requests::*;
-use crate::harness::approvers::{submit_approval, wait_for_signature, wait_for_verdicts};
 use crate::harness::states::wait_for_clock;
 use crate::harness::{admins, raw, released, stock};
 use prost::Message as _;
@@ -34,7 +34,12 @@ fn providers_toml() -> String {
     )
 }
 
-fn intent_with_score(client: &Client, params: RequestParams, score: u32, expires_at: Option<UnixMillis>) -> SignedIntent {
+fn intent_with_score(
+    client: &Client,
+    params: RequestParams,
+    score: u32,
+    expires_at: Option<UnixMillis>,
+) -> SignedIntent {
     let mut draft = params.draft(client.profile()).unwrap();
     let (subject, expires_at) = (draft.intent().subject_digest(), expires_at.unwrap_or(draft.intent().expires_at));
     let (provider, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
@@ -104,7 +109,8 @@ fn cli_queries_providers(cluster: &Cluster) {
         );
     }
     let unknown_model = stand_in("risk --model demo-0 --score 1");
-    for (provider, why) in [(None, "the request has none"), (Some(&*unknown_model), "does not admit its model `demo-0`")]
+    for (provider, why) in
+        [(None, "the request has none"), (Some(&*unknown_model), "does not admit its model `demo-0`")]
     {
         let (code, refused) = sign(250, provider);
         assert_eq!([&refused["reason"], &refused["metadata"]["source"]], ["STATEMENT_MISSING", "risk"]);
@@ -139,10 +145,8 @@ async fn an_attestation_serves_one_request(cluster: &Cluster) {
     let twice = Intent { statements: [good.statements.clone(), good.statements.clone()].concat(), ..good.clone() };
     let mut forged = good;
     forged.request_id.0[0] ^= 1;
-    let reservation = Attestation {
-        subject: forged.subject_digest(),
-        ..Attestation::claimed(&forged.statements[0]).unwrap()
-    };
+    let reservation =
+        Attestation { subject: forged.subject_digest(), ..Attestation::claimed(&forged.statements[0]).unwrap() };
     forged.statements = vec![reservation.sign(&cluster.clients["payouts-1"].intent_key())];
     for (intent, refused) in
         [(other, Reason::StatementMissing), (forged, Reason::StatementMissing), (twice, Reason::Malformed)]
@@ -163,7 +167,10 @@ async fn attestation_is_shown_to_approvers_and_must_stay_valid(cluster: &Cluster
     }
     let id = lasting.request_id();
     assert!(
-        wait_for_verdicts(cluster, 2, id, 0).await.summary.contains("\nsource risk says: score 55 of 100 (model demo-1, until ")
+        wait_for_verdicts(cluster, 2, id, 0)
+            .await
+            .summary
+            .contains("\nsource risk says: score 55 of 100 (model demo-1, until ")
     );
     for approver in ["alice", "dora"] {
         submit_approval(&client, id, approver).await.unwrap();

@@ -6,7 +6,7 @@ use crate::harness::sinks;
 use crate::harness::wait::wait_until;
 use crate::signing::export_logs;
 use std::path::Path;
-use tally_audit::verify::{Finding, WarningKind, Report, verify_together};
+use tally_audit::verify::{Finding, Report, WarningKind, verify_together};
 use tally_domain::{NodeName, Reason};
 
 fn copy(from: &Path, to: &Path) {

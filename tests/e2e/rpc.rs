@@ -3,10 +3,10 @@
 
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
-use crate::harness::json_rpc::{Caller, call, finish, post_to, configure_endpoint, exchange_raw};
+use crate::harness::json_rpc::{Caller, call, configure_endpoint, exchange_raw, finish, post_to};
 use crate::harness::requests::*;
-use crate::harness::wait::wait_until;
 use crate::harness::telemetry;
+use crate::harness::wait::wait_until;
 use futures_util::future::join_all;
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use serde_json::{Value, json};
@@ -14,8 +14,8 @@ use tally_chains::{TransactionRequest, evm_address, evm_unsigned};
 use tally_client::{Client, RequestState};
 use tally_domain::{DerivationPath, HsmScheme, PayloadKind, Purpose, RequestId, Scheme};
 
-const ACCOUNTS: &str = "{ key = \"later\" }, { key = \"hot\" }, { key = \"hot\", path = \"m/0/7\" }, { key = \"said\" }, \
-                        { key = \"house\" }";
+const ACCOUNTS: &str = "{ key = \"later\" }, { key = \"hot\" }, { key = \"hot\", path = \"m/0/7\" }, { key = \
+     \"said\" }, { key = \"house\" }";
 
 /// The number of JSON-RPC requests that node 1 handles concurrently.
 const BODIES_MAX: usize = 64;
@@ -187,7 +187,11 @@ async fn check_other_clients_rejected(endpoint: &Endpoint) {
     let node = Caller::new(&endpoint.cluster, endpoint.port, Some(&endpoint.cluster.nodes[1].tls));
     for (stranger, reason) in [(endpoint.caller("payouts-2"), "ACL"), (node, "UNKNOWN_CLIENT")] {
         let response = stranger.post("/", &call(7, "eth_accounts", json!([]))).await;
-        assert_eq!((&response["id"], &response["error"]["data"]["reason"]), (&Value::Null, &json!(reason)), "{response}");
+        assert_eq!(
+            (&response["id"], &response["error"]["data"]["reason"]),
+            (&Value::Null, &json!(reason)),
+            "{response}"
+        );
     }
 }
 
@@ -239,7 +243,11 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
     ] {
         let (status, response) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
         let response: Value = serde_json::from_str(&response).unwrap();
-        assert_eq!((status, &response["id"], &response["error"]["code"]), (200, &id, &json!(number)), "{body}: {response}");
+        assert_eq!(
+            (status, &response["id"], &response["error"]["code"]),
+            (200, &id, &json!(number)),
+            "{body}: {response}"
+        );
     }
     let numbers = telemetry::node_metrics(&endpoint.cluster, 0);
     let counted = |method: &str, outcome: &str| {

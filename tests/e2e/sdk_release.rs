@@ -5,7 +5,7 @@
 mod program;
 
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::{create_fast, key, reason, message_params, sign};
+use crate::harness::requests::{create_fast, key, message_params, reason, sign};
 use tally_client::RequestParams;
 use tally_domain::{Action, ExactAction, Purpose, Reason};
 
@@ -20,7 +20,8 @@ async fn an_unknown_exact_action_is_refused_although_policy_permits_its_category
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let later = |category| RequestParams::exact(ExactAction::new("later", category), key("fast"), Purpose::Message, Vec::new());
+    let later =
+        |category| RequestParams::exact(ExactAction::new("later", category), key("fast"), Purpose::Message, Vec::new());
     assert_eq!(reason(sign(&client, later(Action::Sign)).await), Reason::Malformed);
     assert_eq!(reason(client.freeze(&client.seal(later(Action::Freeze)).unwrap()).await), Reason::Malformed);
     // A retirement has the same content kind as an exact action.

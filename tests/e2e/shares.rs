@@ -3,8 +3,8 @@
 use crate::cards_keys::connect_to_hsm;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::wait::wait_for;
 use crate::harness::telemetry::metric_value;
+use crate::harness::wait::wait_for;
 use tally_client::KeySigners;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
@@ -48,7 +48,9 @@ pub async fn a_lost_share_is_seen_by_all(cluster: &mut Cluster) {
         wait_for_share_states(cluster, at, "hot", [Opens; 3]).await;
     }
     assert_eq!((lost(cluster), metric_value(cluster, 0, "tally_keys_by_signers{signers=\"last\"}")), (1.0, 1.0));
-    assert!(cluster.log_of(2).contains("this node has lost its share: its HSM does not have the key that encrypted it"));
+    assert!(
+        cluster.log_of(2).contains("this node has lost its share: its HSM does not have the key that encrypted it")
+    );
     // Signing still works, so the loss would otherwise go unnoticed.
     sign(&cluster.at(0), message_params("without the third")).await.unwrap();
 }

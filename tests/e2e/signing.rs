@@ -1,4 +1,5 @@
-//! The main job: make keys, sign what policy permits, refuse the rest, survive restarts, and prove it all from the logs.
+//! The main job: make keys, sign what policy permits, refuse the rest, survive restarts, and prove it all from the
+//! logs.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;

@@ -1,13 +1,13 @@
 //! A node with two HSMs. KEKs and token domain keys are replicated to the standby, which serves while the primary is
 //! down. Key creation never fails over.
 
-use crate::harness::cards::{self, delete, hybrid, create_domain, nth_card, reveal, search, spec, strict, tokenize};
+use crate::harness::cards::{self, create_domain, delete, hybrid, nth_card, reveal, search, spec, strict, tokenize};
 use crate::harness::cluster::{Cluster, tallyd};
-use crate::harness::requests::*;
 use crate::harness::programs;
+use crate::harness::requests::*;
+use crate::harness::telemetry;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
-use crate::harness::telemetry;
 use crate::hsm_faults::Faults;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +75,8 @@ async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     let lost = client.node().await.unwrap().hsm;
     assert!(lost.error.is_some() && lost.standby.is_some_and(|standby| standby.error.is_none()));
     let numbers = telemetry::node_metrics(&cluster, 0);
-    let up = ["primary", "standby"].map(|token| telemetry::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
+    let up =
+        ["primary", "standby"].map(|token| telemetry::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
     assert_eq!(up, [0.0, 1.0]);
 
     faults.set_rules("");

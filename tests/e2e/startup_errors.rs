@@ -85,8 +85,7 @@ fn s_4_5_duplicate_pin_sources_and_pin_logging_modules_are_refused() {
 fn two_hsms_are_paired_when_a_node_is_initialised() {
     let cluster = Cluster::prepare(2);
     let node = &cluster.nodes[0];
-    let other =
-        tally_hsm_adapter::testing::SoftHsmToken::create(node.hsm.pin_file.parent().unwrap(), "other").unwrap();
+    let other = tally_hsm_adapter::testing::SoftHsmToken::create(node.hsm.pin_file.parent().unwrap(), "other").unwrap();
     let standby = |serial: &str| {
         format!(
             "[hsm.standby]\nmodule = \"{}\"\ntoken_label = \"other\"\ntoken_serial = \"{serial}\"\npin_file = \"{}\"\n[log]",

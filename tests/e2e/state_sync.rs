@@ -3,10 +3,12 @@
 
 use crate::freezes::{freeze, key_scope};
 use crate::harness::admins;
+use crate::harness::approvers::{
+    board_message, create_board, poll_request, submit_pending, submit_verdict, wait_for_verdicts,
+};
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::requests::*;
-use crate::harness::approvers::{submit_pending, create_board, wait_for_verdicts, board_message, submit_verdict, poll_request};
 use crate::harness::raw::{self, reason_and_code};
+use crate::harness::requests::*;
 use crate::harness::vault::create_kek;
 use crate::key_retirement::{permit_retirement, retire, tally};
 use crate::limits_votes::VoteRequester;
@@ -69,12 +71,19 @@ async fn make_keys(cluster: &Cluster) {
 
 /// While the second node is down, the new machine syncs from the first and takes part in nothing.
 async fn waits_for_the_second_sync_source(cluster: &Cluster) {
-    poll_request(cluster, NEW_NODE, "hears node-1", async |c| c.node().await.ok()?.learning.filter(|l| l.tellers[0].done)).await;
-    poll_request(cluster, 0, "sees it learn", async |c| c.node().await.ok().filter(|node| node.peers[1].learning)).await;
+    poll_request(cluster, NEW_NODE, "hears node-1", async |c| {
+        c.node().await.ok()?.learning.filter(|l| l.tellers[0].done)
+    })
+    .await;
+    poll_request(cluster, 0, "sees it learn", async |c| c.node().await.ok().filter(|node| node.peers[1].learning))
+        .await;
     let (exit, status) = tally(cluster, "node status");
     let sync_sources = &status["nodes"][NEW_NODE]["learning"]["tellers"];
     assert_eq!((exit, &sync_sources[0]["claims"], &sync_sources[1]["done"]), (5, &2.into(), &false.into()), "{status}");
-    assert!(status["not_well"].to_string().contains("does not vote yet: it is waiting for state sync from node-2"), "{status}");
+    assert!(
+        status["not_well"].to_string().contains("does not vote yet: it is waiting for state sync from node-2"),
+        "{status}"
+    );
     assert_eq!(reason(sign(&cluster.at(NEW_NODE), message_params("too early")).await), Reason::Learning);
     let refused = sign(&cluster.at(0), message_params("no quorum")).await.unwrap_err();
     assert_eq!(refused.refused().unwrap().metadata["node"], "node-2,node-3");
@@ -117,8 +126,11 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     let intent = client.seal(message_params("one").request_id(RequestId([1; 16]))).unwrap();
     let signed = cluster.at(NEW_NODE).sign(&intent).await.unwrap();
     sign(&client, message_params("two")).await.unwrap();
-    let [rejected, cancelled, waiting] =
-        [submit_pending(&client, board_message("a")).await, submit_pending(&client, board_message("b")).await, submit_pending(&client, board_message("c")).await];
+    let [rejected, cancelled, waiting] = [
+        submit_pending(&client, board_message("a")).await,
+        submit_pending(&client, board_message("b")).await,
+        submit_pending(&client, board_message("c")).await,
+    ];
     submit_verdict(&client, rejected.request_id(), "bob", Verdict::Reject).await.unwrap();
     client.cancel_request(cancelled.request_id()).await.unwrap();
     let mut keys = client.keys().await.unwrap();
@@ -140,7 +152,10 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     });
     assert_eq!((keys, new.freezes().await.unwrap().len()), (Vec::new(), 1));
     assert_eq!(new.limits().await.unwrap().limits, limits);
-    assert_eq!(reason(sign(&new, message_params("other").request_id(intent.request_id())).await), Reason::RequestIdConflict);
+    assert_eq!(
+        reason(sign(&new, message_params("other").request_id(intent.request_id())).await),
+        Reason::RequestIdConflict
+    );
     assert_eq!(reason(new.sign(&rejected).await), Reason::Rejected);
     assert_eq!(reason(new.sign(&cancelled).await), Reason::Cancelled);
     let taken = create_hsm(&new, "fast", &in_hsm_of(NEW_NODE, HsmScheme::EcdsaP256, Purpose::Message)).await;

@@ -2,11 +2,11 @@
 //! and watch stream.
 
 use crate::harness::admins::{self, *};
+use crate::harness::approvers::poll_request;
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
 use crate::harness::programs;
+use crate::harness::requests::*;
 use crate::streams::Watcher;
 use serde_json::Value;
 use std::process::Command;

@@ -4,8 +4,8 @@
 
 use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
 use crate::harness::requests::*;
-use crate::signing::export_logs;
 use crate::presignatures::permit_refresh;
+use crate::signing::export_logs;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,7 +158,8 @@ async fn call(client: &Client, name: &KeyName, max_total: u128, numbers: &Atomic
     while !stop_condition.is_met() {
         let number = numbers.fetch_add(1, Ordering::Relaxed);
         let whole = stop_condition.amount(name, number);
-        let intent = client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
+        let intent =
+            client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
         if !stop_condition.record_request(intent.request_id(), name, whole, max_total) {
             break;
         }
@@ -183,8 +184,8 @@ async fn call(client: &Client, name: &KeyName, max_total: u128, numbers: &Atomic
 /// Stops random nodes for a while, or kills them and starts them again; leaves all running. The sleeps are the
 /// lengths of the faults, and wait for nothing.
 ///
-/// Each kill of a signer may interrupt checks, and a long storm would reach the bound on those. So the keys are refreshed
-/// just before it, as an operator would have to.
+/// Each kill of a signer may interrupt checks, and a long storm would reach the bound on those. So the keys are
+/// refreshed just before it, as an operator would have to.
 async fn inject_faults(cluster: &mut Cluster, mut rng: StdRng, stop_condition: &StopCondition) {
     let mut kills = [0; 5];
     while !stop_condition.is_met() {
@@ -235,7 +236,10 @@ async fn signed_total(cluster: &Cluster, requested: &BTreeMap<RequestId, (KeyNam
 
 /// The total per key for which any node released a partial signature, according to the audit logs. It is an upper bound
 /// on the amount signed.
-async fn released_totals(cluster: &Cluster, requested: &BTreeMap<RequestId, (KeyName, u128)>) -> BTreeMap<KeyName, u128> {
+async fn released_totals(
+    cluster: &Cluster,
+    requested: &BTreeMap<RequestId, (KeyName, u128)>,
+) -> BTreeMap<KeyName, u128> {
     let mut requests = BTreeSet::new();
     for log in export_logs(cluster).await {
         for entry in &log.entries {

@@ -1,9 +1,9 @@
 //! Streaming RPCs: batch signing, and watching requests from a cursor, including across a restart.
 
-use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::approvers::*;
+use crate::harness::cluster::Cluster;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::wait::{wait_for, wait_until};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
@@ -120,7 +120,8 @@ async fn one_stream_signs_many_requests_and_changes_are_streamed_from_a_cursor()
     let after = client.seal(message_params("and back")).unwrap();
     cluster.at(0).sign(&after).await.unwrap();
     let node = cluster.at(0);
-    let (reported, _) = watch_until(&node, cursors.last().unwrap(), |reported| completed(reported, after.request_id())).await;
+    let (reported, _) =
+        watch_until(&node, cursors.last().unwrap(), |reported| completed(reported, after.request_id())).await;
     assert!(reported.iter().all(|r| !ids.contains(&r.request_id)), "{reported:?}");
 
     check_authentication(&cluster).await;

@@ -8,7 +8,7 @@ use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
 use crate::harness::vault::verify_audit_logs;
 use crate::harness::{admins, raw};
-use Expected::{ClusterData, NotFound, NoAcmeData, Refusal, AcmeData};
+use Expected::{AcmeData, ClusterData, NoAcmeData, NotFound, Refusal};
 use method_requests::{Objects, create_objects};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -207,7 +207,13 @@ impl Caller {
     }
 
     /// Checks the responses about acme's objects against the table. Returns the mismatches.
-    async fn check_responses(&self, node: usize, method: &str, gets: Expected, (theirs, none): (&Objects, &Objects)) -> Vec<String> {
+    async fn check_responses(
+        &self,
+        node: usize,
+        method: &str,
+        gets: Expected,
+        (theirs, none): (&Objects, &Objects),
+    ) -> Vec<String> {
         let mut wrong = Vec::new();
         for (nth, message) in self.requests_for(method, theirs).into_iter().enumerate() {
             let (reported, response) = self.response_to(node, method, message, gets).await;
@@ -219,7 +225,8 @@ impl Caller {
                 NotFound(reason) => {
                     let of_none = self.requests_for(method, none).swap_remove(nth);
                     // A witness returns `NOT_A_SIGNER` for every key.
-                    let expected_text = reported.contains(reason.as_str()) || node == WITNESS && reported.contains("NOT_A_SIGNER");
+                    let expected_text =
+                        reported.contains(reason.as_str()) || node == WITNESS && reported.contains("NOT_A_SIGNER");
                     expected_text && reported == self.response_to(node, method, of_none, gets).await.0
                 }
             };
@@ -356,9 +363,15 @@ async fn limit_usage_of_other_tenants_is_hidden(
     // A tenant's own limit buckets are counted for any of its clients.
     let own = reader.seal(payment("acme-pay", 800)).unwrap();
     let reported = reader.simulate(&own, for_all_clients).await.unwrap();
-    assert_eq!((reported.reason.as_deref(), reported.uncounted), (Some("VELOCITY_LIMIT"), vec!["all-vendors-day".to_owned()]));
+    assert_eq!(
+        (reported.reason.as_deref(), reported.uncounted),
+        (Some("VELOCITY_LIMIT"), vec!["all-vendors-day".to_owned()])
+    );
     for call in [Call::RevealMany { rows_max: 9, form: Form::Full }, Call::TokenizeMany { rows_max: 1, import: None }] {
         let requested = stranger.seal(RequestParams::tokens(key("acme-cards"), "refund", call)).unwrap();
-        assert_eq!(stranger.simulate(&requested, None).await.unwrap().reason.as_deref(), Some("TOKEN_DOMAIN_NOT_FOUND"));
+        assert_eq!(
+            stranger.simulate(&requested, None).await.unwrap().reason.as_deref(),
+            Some("TOKEN_DOMAIN_NOT_FOUND")
+        );
     }
 }

@@ -214,7 +214,8 @@ async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
             assert_eq!(known.ethereum_signature(), Some(whole));
         }
     }
-    let mail = sign(&client, RequestParams::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec())).await.unwrap();
+    let mail =
+        sign(&client, RequestParams::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec())).await.unwrap();
     add("typed data", MAIL, &mail.ethereum_signature().unwrap(), &hot);
 
     let mut node = Command::new("node");

@@ -1,8 +1,8 @@
 //! Key wrapping with KEKs: every call, routing from any node, idempotent retries, and all error cases.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::requests::*;
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::vault::*;
 use tally_client::{Client, KeyBacking, RequestParams, RequestState};
 use tally_domain::ports::hsm::KekId;
@@ -133,7 +133,11 @@ async fn length_rule_and_purpose_errors_name_the_problem() {
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
     for bytes in [0, 15, 65, 4_096] {
-        assert_eq!(reason(generate_data_key(&client, "vault", bytes, true).await.map(|_| ())), Reason::ParameterRange, "{bytes}");
+        assert_eq!(
+            reason(generate_data_key(&client, "vault", bytes, true).await.map(|_| ())),
+            Reason::ParameterRange,
+            "{bytes}"
+        );
     }
     for bytes in [0, PLAINTEXT_MAX_BYTES + 1] {
         assert_eq!(reason(wrap(&client, "vault", &vec![1; bytes]).await), Reason::ParameterRange, "{bytes}");
@@ -187,7 +191,8 @@ async fn detached_payload_must_match_the_intent() {
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
     let blob = wrap(&client, "vault", b"secret").await.unwrap().blob;
-    let envelope = |client: &Client, params: RequestParams| Some(raw::signed(&cluster, client.seal(params).unwrap().intent()));
+    let envelope =
+        |client: &Client, params: RequestParams| Some(raw::signed(&cluster, client.seal(params).unwrap().intent()));
     let mut service = KeyWrapServiceClient::new(raw::as_client(&cluster, 0).await);
 
     let (params, _) = wrap_request(&client, "vault", RequestId([1; 16]), b"bound");
@@ -210,9 +215,15 @@ async fn detached_payload_must_match_the_intent() {
     let as_creation = service.create_kek(v1::CreateKekRequest { intent: rotate }).await;
     assert_eq!(raw::reason_and_code(as_creation).1, Reason::Malformed);
     let create = envelope(&client, RequestParams::create_kek(key("vault-2"), home(0)));
-    assert_eq!(raw::reason_and_code(service.change_kek(v1::ChangeKekRequest { intent: create }).await).1, Reason::Malformed);
+    assert_eq!(
+        raw::reason_and_code(service.change_kek(v1::ChangeKekRequest { intent: create }).await).1,
+        Reason::Malformed
+    );
     // Only the client that signed the intent may submit it.
-    let mine = raw::signed(&cluster, client.seal(RequestParams::change_kek(key("vault"), KekChange::Rotate)).unwrap().intent());
+    let mine = raw::signed(
+        &cluster,
+        client.seal(RequestParams::change_kek(key("vault"), KekChange::Rotate)).unwrap().intent(),
+    );
     let channel = raw::connect(&cluster, 0, &cluster.clients["payouts-2"].tls).await.unwrap();
     let by_another = KeyWrapServiceClient::new(channel).change_kek(v1::ChangeKekRequest { intent: Some(mine) }).await;
     assert_eq!(raw::reason_and_code(by_another).1, Reason::UnknownClient);

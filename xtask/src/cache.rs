@@ -1,7 +1,7 @@
 //! The build cache: a directory outside the checkout for everything that does not depend on the code under test.
 //!
-//! It holds compiled dependencies (`xtask/scripts/cache`), tools, the last release's programs, and Python and npm packages.
-//! It may be deleted at any time.
+//! It holds compiled dependencies (`xtask/scripts/cache`), tools, the last release's programs, and Python and npm
+//! packages. It may be deleted at any time.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

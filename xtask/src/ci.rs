@@ -12,18 +12,20 @@ use crate::compile_fail::{self, Errors};
 use crate::tools::Tool;
 use crate::{cache, codegen, manual, released, tidy};
 
-/// The test that installs the Python and npm packages of other tests. It runs before them, so that no test waits for a download.
+/// The test that installs the Python and npm packages of other tests. It runs before them, so that no test waits for a
+/// download.
 const INSTALL_PACKAGES: &str = "test(=harness::stock::packages_of_other_languages_install)";
 
-/// The environment variable that names another compiler for the workspace's own crates. `xtask/scripts/coverage` sets it.
+/// The environment variable that names another compiler for the workspace's own crates. `xtask/scripts/coverage` sets
+/// it.
 const COMPILER_VARIABLE: &str = "TALLY_COMPILER";
 
-/// `--all-targets` selects the same features as the tests do, so nothing is built twice. It also leaves the programs where
-/// the end-to-end tests look for them.
+/// `--all-targets` selects the same features as the tests do, so nothing is built twice. It also leaves the programs
+/// where the end-to-end tests look for them.
 pub(crate) const BUILD_ALL: [&str; 5] = ["build", "--locked", "--workspace", "--all-targets", "--keep-going"];
 
-/// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` sets the same two
-/// variables, but only checks: it would read every dependency a second time.
+/// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` sets the
+/// same two variables, but only checks: it would read every dependency a second time.
 pub(crate) fn linting_cargo() -> Command {
     let mut cargo = Command::new("cargo");
     lint(&mut cargo);
@@ -137,7 +139,8 @@ pub(crate) fn run_step(root: &Path, headline: &str, command: &mut Command) -> an
 
 /// Runs a command in `root`. The error shows the command line.
 pub(crate) fn execute(root: &Path, command: &mut Command) -> anyhow::Result<()> {
-    let status = command.current_dir(root).status().with_context(|| format!("cannot start: {}", command_line(command)))?;
+    let status =
+        command.current_dir(root).status().with_context(|| format!("cannot start: {}", command_line(command)))?;
     if !status.success() {
         bail!("the command was: {}", command_line(command));
     }

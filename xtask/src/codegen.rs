@@ -1,6 +1,7 @@
 //! The generated half of `proto/`: messages, clients, servers and the descriptor set that reflection serves.
 //!
-//! The code is committed: a build needs neither protoc nor a build script, and a change of the contract is seen in review.
+//! The code is committed: a build needs neither protoc nor a build script, and a change of the contract is seen in
+//! review.
 
 use std::collections::BTreeMap;
 use std::fs;

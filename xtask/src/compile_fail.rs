@@ -59,7 +59,8 @@ fn programs(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(programs)
 }
 
-/// rustc's arguments for the libraries of the workspace. Only cargo knows which files in its folder are the current ones.
+/// rustc's arguments for the libraries of the workspace. Only cargo knows which files in its folder are the current
+/// ones.
 fn externs(root: &Path) -> anyhow::Result<Vec<OsString>> {
     let mut cargo = linting_cargo();
     cargo.args(BUILD_ALL).arg("--message-format=json-render-diagnostics");

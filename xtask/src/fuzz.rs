@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{run_step, linting_cargo, target_dir};
+use crate::ci::{linting_cargo, run_step, target_dir};
 
 /// Enables LLVM's `SanitizerCoverage` through stable options of rustc: edge counters, their address table, and tracing
 /// of comparisons. Stable Rust has no sanitizers, and the project has very little `unsafe` code for them to check.

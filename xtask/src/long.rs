@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{run_step, linting_cargo, target_dir};
+use crate::ci::{linting_cargo, run_step, target_dir};
 use crate::{cache, fuzz, speed};
 
 /// How long the long storm lasts.

@@ -1,5 +1,5 @@
-//! Records the commit that is checked out as a release: writes `tests/compat/<version>/`, with which the tests of every later
-//! commit compare. The procedure is in `docs/reference/compatibility.md`.
+//! Records the commit that is checked out as a release: writes `tests/compat/<version>/`, with which the tests of every
+//! later commit compare. The procedure is in `docs/reference/compatibility.md`.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{run_step, linting_cargo};
+use crate::ci::{linting_cargo, run_step};
 use crate::released;
 
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
@@ -36,7 +36,11 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     for arguments in RECORDERS {
         // With the whole workspace cargo selects the same features as in the gate, and compiles nothing again.
         let mut test = linting_cargo();
-        run_step(root, "record", test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"))?;
+        run_step(
+            root,
+            "record",
+            test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"),
+        )?;
     }
     println!("tests/compat/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
     Ok(())

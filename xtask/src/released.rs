@@ -22,14 +22,12 @@ pub fn commit(root: &Path) -> anyhow::Result<String> {
     let path = root.join(COMMIT_FILE);
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let commit = text.trim().to_owned();
-    ensure!(
-        commit.len() == 40 && commit.bytes().all(|b| b.is_ascii_hexdigit()),
-        "{COMMIT_FILE}: not a full commit ID"
-    );
+    ensure!(commit.len() == 40 && commit.bytes().all(|b| b.is_ascii_hexdigit()), "{COMMIT_FILE}: not a full commit ID");
     Ok(commit)
 }
 
-/// Puts the programs where the tests look for them, and returns that directory. They are built unless the cache has them.
+/// Puts the programs where the tests look for them, and returns that directory. They are built unless the cache has
+/// them.
 pub fn programs(root: &Path) -> anyhow::Result<PathBuf> {
     let commit = commit(root)?;
     let programs_dir = target_dir(root).join("released").join(&commit);

@@ -114,7 +114,8 @@ impl Figure {
     }
 }
 
-/// A figure over all runs. On a shared machine runs differ by more than programs do, and a median alone would hide that.
+/// A figure over all runs. On a shared machine runs differ by more than programs do, and a median alone would hide
+/// that.
 struct Spread {
     least: f64,
     median: f64,

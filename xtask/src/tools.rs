@@ -21,8 +21,8 @@ impl Tool {
     pub(crate) const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132", features: "" };
     pub(crate) const MDBOOK: Self = Self { name: "mdbook", version: "0.5.2", features: "search" };
 
-    /// The program's path in the build cache. A missing program is downloaded if the machine has micromamba, which takes
-    /// seconds. Otherwise it is compiled, which takes minutes.
+    /// The program's path in the build cache. A missing program is downloaded if the machine has micromamba, which
+    /// takes seconds. Otherwise it is compiled, which takes minutes.
     pub(crate) fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
         let Self { name, version, features } = self;
         let install_dir = cache::directory(root).join("tools").join(format!("{name}-{version}"));

@@ -5,7 +5,7 @@ mod agree;
 mod approver;
 mod show;
 
-pub use show::{Approvals, pending_lines, decisions_json, decision_lines, to_json};
+pub use show::{Approvals, decision_lines, decisions_json, pending_lines, to_json};
 
 use crate::input;
 use crate::output::{CommandOutput, UsageError, field};
@@ -15,7 +15,7 @@ use approver::ApproverStatus;
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
-use tally_client::{Client, ClientError, PendingInfo, ApprovalInfo, signing_key};
+use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, signing_key};
 use tally_domain::approval::{APPROVAL_TYPE, Verdict};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::{Approval, ApproverName, RequestId};
@@ -72,7 +72,12 @@ impl DecisionArgs {
     async fn run(self, client: &Client, verdict: Verdict, reason: &str) -> anyhow::Result<CommandOutput> {
         let key = signing_key(&self.key).map_err(ClientError::from)?;
         if !self.yes && !std::io::stdin().is_terminal() {
-            return Err(UsageError("cannot ask for confirmation without a terminal; review the request with `tally request show`, then pass --yes".into()).into());
+            return Err(UsageError(
+                "cannot ask for confirmation without a terminal; review the request with `tally \
+                 request show`, then pass --yes"
+                    .into(),
+            )
+            .into());
         }
         let agreed = agreed_view(client, self.id).await?;
         let approver = match approver::identify(&agreed, &key.verifying_key(), verdict)? {
@@ -181,10 +186,13 @@ fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submis
     let mut lines = vec![head];
     lines.extend(agreed.lines());
     lines.push(field("accepted by", submission.accepted_by.join(", ")));
-    lines.extend(submission.failures.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))));
+    lines.extend(
+        submission.failures.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))),
+    );
     lines.push(field("state", &submission.last.state));
     lines.extend(show::missing_lines(&submission.last));
-    let failures: Vec<_> = submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();
+    let failures: Vec<_> =
+        submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();
     let document = json!({
         "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by, "not_taken_by": failures,
         "request": to_json(&PendingInfo { summary: agreed.request.summary.clone(), ..submission.last.clone() }),

@@ -4,9 +4,9 @@ mod chain;
 pub mod export;
 
 use crate::bundle::BundleApprovers;
-use crate::output::{Progress, CommandOutput, UsageError, field};
-use crate::profile::ProfileArg;
 use crate::formatting::utc;
+use crate::output::{CommandOutput, Progress, UsageError, field};
+use crate::profile::ProfileArg;
 use crate::{input, policy};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, parse_entries};
 use tally_audit::merkle;
 use tally_audit::note::NOTE_MAX_BYTES;
 use tally_audit::verify::{
-    ApprovalLine, BundleRules, TrustedInputs, ExportedLog, Problem, RefusalLine, Report, verify_partial, verify_together,
+    ApprovalLine, BundleRules, ExportedLog, Problem, RefusalLine, Report, TrustedInputs, verify_partial,
+    verify_together,
 };
 use tally_client::Exit;
 use tally_domain::approval::Verdict;
@@ -78,8 +79,13 @@ impl Audit {
                 if let Some(finding) = root.as_ref().map(|root| root_mismatch(&dir, root)).transpose()?.flatten() {
                     return Ok(render_findings(&[finding]));
                 }
-                let output = run_verify(&dir, &bundle, if partial { Coverage::Partial } else { Coverage::All }, verbose)?;
-                Ok(if root.is_some() { output.append_if_success("the root hash in the report matches the audit log") } else { output })
+                let output =
+                    run_verify(&dir, &bundle, if partial { Coverage::Partial } else { Coverage::All }, verbose)?;
+                Ok(if root.is_some() {
+                    output.append_if_success("the root hash in the report matches the audit log")
+                } else {
+                    output
+                })
             }
         }
     }
@@ -103,7 +109,8 @@ fn root_mismatch(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     let entries = parse_entries(&input::file(&dir.join(node.as_str()).join(ENTRIES_FILE), LOG_MAX_BYTES)?)?;
     let hashes = entries.get(..size).map(|first| first.iter().map(|leaf| merkle::leaf_hash(leaf)).collect::<Vec<_>>());
     let root_matches = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));
-    Ok((!root_matches).then(|| format!("log of {node}: its first {size} entries do not match the root hash in the report")))
+    Ok((!root_matches)
+        .then(|| format!("log of {node}: its first {size} entries do not match the root hash in the report")))
 }
 
 /// The logs that verification requires.
@@ -116,14 +123,19 @@ pub enum Coverage {
 }
 
 /// Verifies all logs in a directory, and returns their reports or their faults.
-pub fn verify(dir: &Path, first: &policy::LoadedBundle, coverage: Coverage) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
+pub fn verify(
+    dir: &Path,
+    first: &policy::LoadedBundle,
+    coverage: Coverage,
+) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
     let (mut logs, mut damaged, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
     let entries = std::fs::read_dir(dir).map_err(|e| UsageError(format!("cannot read {}: {e}", dir.display())))?;
     let mut dirs: Vec<_> = entries.flatten().map(|e| e.path()).filter(|path| path.is_dir()).collect();
     dirs.sort();
     for dir in dirs {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        let node = NodeName::parse(name.split('@').next().unwrap_or_default()).map_err(|e| UsageError(e.to_string()))?;
+        let node =
+            NodeName::parse(name.split('@').next().unwrap_or_default()).map_err(|e| UsageError(e.to_string()))?;
         let checkpoint = input::file(&dir.join(CHECKPOINT_FILE), NOTE_MAX_BYTES as u64)?;
         match parse_entries(&input::file(&dir.join(ENTRIES_FILE), LOG_MAX_BYTES)?) {
             Ok(entries) => {
@@ -209,7 +221,10 @@ fn render_verified(reports: &[Report], verbose: bool) -> CommandOutput {
                 lines.extend(p.attestations.iter().map(|attestation| field("", attestation)));
             }
             lines.extend(
-                report.refusals.iter().map(|r| field(if is_pending_approval(r) { "waiting" } else { "refusal" }, refusal_line(r))),
+                report
+                    .refusals
+                    .iter()
+                    .map(|r| field(if is_pending_approval(r) { "waiting" } else { "refusal" }, refusal_line(r))),
             );
             for ApprovalLine { approval, key, reason } in &report.approvals {
                 let why = if reason.is_empty() { String::new() } else { format!(": {reason:?}") };
@@ -223,7 +238,10 @@ fn render_verified(reports: &[Report], verbose: bool) -> CommandOutput {
             lines.push(field("warnings", format!("{}; see them with --verbose", report.warnings.len())));
         }
     }
-    CommandOutput::success(lines.join("\n"), json!({ "verified": true, "logs": reports.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(
+        lines.join("\n"),
+        json!({ "verified": true, "logs": reports.iter().map(to_json).collect::<Vec<_>>() }),
+    )
 }
 
 fn render_findings(findings: &[String]) -> CommandOutput {

@@ -2,15 +2,15 @@
 
 mod store;
 
-use crate::output::{Printer, CommandOutput, UsageError, metadata_lines, refusal_json, error_chain};
+use crate::output::{CommandOutput, Printer, UsageError, error_chain, metadata_lines, refusal_json};
 use crate::profile::ProfileArg;
-use crate::{evm_tx, crosscheck, input};
+use crate::{crosscheck, evm_tx, input};
 use anyhow::Context as _;
-use store::BatchStore;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent, Signed};
+use store::BatchStore;
+use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
 /// Maximum number of transactions in a batch. That is half an hour of signing for one key, and less than an intent's
@@ -53,9 +53,7 @@ impl Batch {
         let store = BatchStore::for_command(profile.path()?, &command.each_ref().map(Vec::as_slice));
         let (intents, resumed) = store.load_or_sign(client.profile(), &requests)?;
         if resumed {
-            out.note(
-                "resuming an interrupted batch with the same requests; nothing is signed twice",
-            );
+            out.note("resuming an interrupted batch with the same requests; nothing is signed twice");
         }
         let mut outcomes = Outcomes::new(lines.into_iter().zip(intents.iter().map(SignedIntent::request_id)), out);
         let work = async {
@@ -86,7 +84,8 @@ impl Batch {
 
     /// Parses the file into line numbers, request parameters, and the first line on which each sender appears.
     fn requests(&self, file: &[u8]) -> Result<(Vec<usize>, Vec<RequestParams>, Senders), UsageError> {
-        let text = text::read(file).map_err(|e| UsageError(format!("the transactions are neither JSON nor hex: {e}")))?;
+        let text =
+            text::read(file).map_err(|e| UsageError(format!("the transactions are neither JSON nor hex: {e}")))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let (mut lines, mut requests, mut senders) = (Vec::new(), Vec::new(), Senders::new());
         for (line, item) in items(&text) {
@@ -97,7 +96,10 @@ impl Batch {
             senders.entry(payload.from).or_insert(line);
         }
         if requests.is_empty() || requests.len() > BATCH_MAX {
-            return Err(UsageError(format!("a batch has 1 to {BATCH_MAX} transactions; the file has {}", requests.len())));
+            return Err(UsageError(format!(
+                "a batch has 1 to {BATCH_MAX} transactions; the file has {}",
+                requests.len()
+            )));
         }
         Ok((lines, requests, senders))
     }
@@ -106,8 +108,8 @@ impl Batch {
 /// Senders by their addresses, and a line of each.
 type Senders = BTreeMap<Option<[u8; 20]>, usize>;
 
-/// The transactions of a file, each with the line that it begins in. A JSON object may go over several lines, and stand in a list;
-/// anything else ends with its line.
+/// The transactions of a file, each with the line that it begins in. A JSON object may go over several lines, and stand
+/// in a list; anything else ends with its line.
 fn items(text: &str) -> Vec<(usize, &str)> {
     let (mut items, mut line, mut rest) = (Vec::new(), 1, text);
     while let Some(first) = rest.chars().next() {
@@ -298,7 +300,9 @@ impl Line {
         let mut document = match &self.outcome {
             Some(Ok(signed)) => crate::sign::to_json(signed),
             Some(Err(failure)) => failure.to_json(),
-            None => json!({ "reason": null, "error": "interrupted before a response arrived; check the result with `tally request show`" }),
+            None => {
+                json!({ "reason": null, "error": "interrupted before a response arrived; check the result with `tally request show`" })
+            }
         };
         insert(&mut document, "line", self.number.into());
         insert(&mut document, "request_id", self.request.to_string().into());

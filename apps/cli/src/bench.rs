@@ -10,7 +10,7 @@ mod wrap;
 use crate::dev::files::VENDOR;
 use crate::dev::samples::{self, Change};
 use crate::key::wallet;
-use crate::output::{Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Progress, UsageError, field};
 use load::{Load, Measurement, run};
 use serde_json::{Value, json};
 use stages::Stages;
@@ -188,7 +188,13 @@ fn render(headline: String, baseline: &Measurement, measured: &Measurement, json
     render_with(headline, baseline, measured, Vec::new(), json)
 }
 
-fn render_with(headline: String, baseline: &Measurement, measured: &Measurement, more: Vec<String>, json: Value) -> CommandOutput {
+fn render_with(
+    headline: String,
+    baseline: &Measurement,
+    measured: &Measurement,
+    more: Vec<String>,
+    json: Value,
+) -> CommandOutput {
     let mut lines = vec![
         headline,
         field("rate", format!("{:.1} per second", measured.rate())),

@@ -1,4 +1,5 @@
-//! A policy bundle from its directory. Files are made plain UTF-8 here, so that nodes of every version read the same bytes.
+//! A policy bundle from its directory. Files are made plain UTF-8 here, so that nodes of every version read the same
+//! bytes.
 
 use crate::disk::{self, Mode};
 use crate::output::UsageError;
@@ -8,7 +9,7 @@ use std::path::{Component, Path};
 use tally_audit::verify::BundleRules;
 use tally_domain::passkey::ApproverKey;
 use tally_domain::text::NotText;
-use tally_domain::{ClientId, Digest, Intent, ApproverName, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, Intent, UnixMillis};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, FILES_MAX};
 
 /// All files of a directory, by their paths in it.
@@ -126,11 +127,7 @@ mod tests {
         ] {
             assert_eq!(normalize(name, content).map(String::from_utf8), Ok(Ok(want.to_owned())), "{name}");
         }
-        assert_eq!(
-            normalize(".DS_Store", vec![0xff]),
-            Ok(vec![0xff]),
-            "unknown files are passed on unchanged"
-        );
+        assert_eq!(normalize(".DS_Store", vec![0xff]), Ok(vec![0xff]), "unknown files are passed on unchanged");
         assert_eq!(normalize("lists/x.txt", b"\nM\xfcller".to_vec()), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
     }
 }

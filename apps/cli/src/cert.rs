@@ -8,10 +8,10 @@ pub mod pem;
 mod renew;
 
 use crate::disk::{self, Mode};
-use crate::output::{CommandOutput, UsageError, field};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError, field};
 use authority::{Authority, DAYS_MAX, Subject};
-use pem::{Chain, CertDetails, CsrKey};
+use pem::{CertDetails, Chain, CsrKey};
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -113,7 +113,10 @@ impl Sign {
             (Some(name), _) => (Subject::Node(name, self.hosts), NODE_DAYS),
             (None, Some(id)) => (Subject::Client(id), CLIENT_DAYS),
             (None, None) => {
-                return Err(UsageError("specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into()).into());
+                return Err(UsageError(
+                    "specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into(),
+                )
+                .into());
             }
         };
         let key = CsrKey::read(&self.request)?;
@@ -140,9 +143,13 @@ fn show(file: &Path) -> anyhow::Result<CommandOutput> {
         ));
     }
     let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| CertDetails::parse(der)).collect();
-    let all = all.ok_or_else(|| UsageError(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
+    let all =
+        all.ok_or_else(|| UsageError(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
     let text: Vec<_> = all.iter().map(|facts| format!("certificate\n{}", facts.lines().join("\n"))).collect();
-    Ok(CommandOutput::success(text.join("\n"), json!({ "certificates": all.iter().map(CertDetails::to_json).collect::<Vec<_>>() })))
+    Ok(CommandOutput::success(
+        text.join("\n"),
+        json!({ "certificates": all.iter().map(CertDetails::to_json).collect::<Vec<_>>() }),
+    ))
 }
 
 fn days() -> clap::builder::RangedI64ValueParser<u32> {

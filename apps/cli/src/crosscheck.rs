@@ -38,13 +38,17 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
         verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(&key, to_sign, entry))?;
         key.secp256k1_compressed()
     } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
-        verify_each(intent, decode_threshold(Scheme::EcdsaSecp256k1)?, signed, |to_sign, entry| ecdsa(&entry.public_key, to_sign, entry))?;
+        verify_each(intent, decode_threshold(Scheme::EcdsaSecp256k1)?, signed, |to_sign, entry| {
+            ecdsa(&entry.public_key, to_sign, entry)
+        })?;
         Some(signed.public_key.clone())
     } else {
         // Ed25519 and Taproot both have 32-byte keys, but no signature is valid in both schemes.
-        let plain = |to_sign: &ToSign, entry: &ListedSignature| ed25519(&entry.public_key, to_sign.message(), &entry.signature);
+        let plain =
+            |to_sign: &ToSign, entry: &ListedSignature| ed25519(&entry.public_key, to_sign.message(), &entry.signature);
         if !decode_threshold(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
-            let schnorr = |to_sign: &ToSign, entry: &ListedSignature| bip340(&entry.public_key, to_sign, &entry.signature);
+            let schnorr =
+                |to_sign: &ToSign, entry: &ListedSignature| bip340(&entry.public_key, to_sign, &entry.signature);
             verify_each(intent, decode_threshold(Scheme::Taproot)?, signed, schnorr)
                 .context("the signature fails verification both as Ed25519 (AWS-LC) and as BIP-340")?;
         }
@@ -61,10 +65,8 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
 /// Returns all signatures in a response.
 pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
     let Signed { public_key, signed_bytes, signature, signatures, .. } = signed;
-    let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| ProducedSignature {
-        public_key,
-        signed_bytes,
-        signature,
+    let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| {
+        ProducedSignature { public_key, signed_bytes, signature }
     });
     std::iter::once(ProducedSignature { public_key, signed_bytes, signature }).chain(listed).collect()
 }
@@ -116,7 +118,11 @@ fn verify_each(
         None => signatures.push(first),
     }
     let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|entry| &entry.path));
-    ensure!(has_all, "the node's response does not have exactly one signature for each of the {} requested paths", jobs.count());
+    ensure!(
+        has_all,
+        "the node's response does not have exactly one signature for each of the {} requested paths",
+        jobs.count()
+    );
     jobs.iter().zip(&signatures).try_for_each(|(job, entry)| verify(&job.to_sign, entry))
 }
 
@@ -234,7 +240,8 @@ pub fn taproot_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
     Ok(output.serialize().to_vec())
 }
 
-/// The child of an Ed25519 key: each step adds the left half of an HMAC-SHA512 over the parent and the index, as a scalar.
+/// The child of an Ed25519 key: each step adds the left half of an HMAC-SHA512 over the parent and the index, as a
+/// scalar.
 pub fn ed25519_child(public_key: &[u8], chain_code: [u8; 32], steps: &[u32]) -> anyhow::Result<Vec<u8>> {
     let mut key = CompressedEdwardsY::from_slice(public_key).context("the public key is not 32 bytes")?;
     let mut chain_code = chain_code;

@@ -1,4 +1,5 @@
-//! `tally demo`: the whole tour on a throw-away cluster. Every step says what it expects and fails if that does not hold.
+//! `tally demo`: the whole tour on a throw-away cluster. Every step says what it expects and fails if that does not
+//! hold.
 
 mod approve;
 mod children;
@@ -24,8 +25,8 @@ mod wrap;
 
 use crate::dev::cluster::NODE_LOG;
 use crate::dev::up::{Keys, StopSignal, hints};
-use crate::output::{Printer, CommandOutput, error_chain};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, Printer, error_chain};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -86,7 +87,9 @@ impl Demo {
                 Err(error) => ("FAILED", vec![error_chain(&error)]),
             };
             out.print_line(&format!("{number:>2}  {verdict:<6}  {} ({seconds:.2} s)", step.title()));
-            lines.iter().for_each(|line| out.print_line(&format!("            {}", line.replace('\n', "\n            "))));
+            lines
+                .iter()
+                .for_each(|line| out.print_line(&format!("            {}", line.replace('\n', "\n            "))));
             step_reports.push(json!({ "step": number, "title": step.title(), "verdict": verdict, "seconds": seconds, "details": lines }));
             if failed {
                 break;
@@ -102,7 +105,9 @@ impl Demo {
         let text = match (failed, &retained_dir) {
             (true, Some(dir)) => format!("FAILED after {seconds:.1} s; the nodes' logs are in {}", dir.display()),
             (true, None) => format!("FAILED after {seconds:.1} s"),
-            (false, Some(dir)) => format!("all steps ok in {seconds:.1} s\n{}", tour.keep_running(|c| keep_running_hints(dir, c))?),
+            (false, Some(dir)) => {
+                format!("all steps ok in {seconds:.1} s\n{}", tour.keep_running(|c| keep_running_hints(dir, c))?)
+            }
             (false, None) => format!("all steps ok in {seconds:.1} s"),
         };
         let exit = if failed { Exit::Other } else { Exit::Done };

@@ -12,7 +12,7 @@ pub mod samples;
 mod softhsm;
 pub mod up;
 
-use crate::output::{Printer, CommandOutput};
+use crate::output::{CommandOutput, Printer};
 use crate::profile::ProfileArg;
 use std::path::PathBuf;
 

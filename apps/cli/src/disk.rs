@@ -62,7 +62,11 @@ pub fn must_be_new(path: &Path) -> Result<(), UsageError> {
 
 /// Creates a directory that only its owner can access, unless it exists.
 pub fn make_dir(dir: &Path) -> anyhow::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(|| format!("cannot create {}", dir.display()))
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+        .with_context(|| format!("cannot create {}", dir.display()))
 }
 
 /// Appends a suffix to a path, as in `node.key` to `node.key.next`.

@@ -1,10 +1,10 @@
 //! `tally domain`: manages token domains and the lifecycle of their keys.
 
+use crate::formatting::utc;
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Progress, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -13,7 +13,7 @@ use tally_client::{Client, DomainInfo, RequestParams};
 use tally_domain::time::parse_duration;
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, NodeName, RequestId};
-use tally_tokenization::spec::{BadSpec, Reversibility, Mode};
+use tally_tokenization::spec::{BadSpec, Mode, Reversibility};
 use tally_tokenization::{DomainChange, DomainSpec, Format, RotatedKey};
 
 /// Timeout for shredding. A million cards take several minutes.
@@ -184,7 +184,8 @@ impl Domain {
             Self::Resume(of) => apply_change(&client, &store, of, DomainChange::Resume).await,
             Self::Delete(delete) if delete.yes => apply_change(&client, &store, delete.of, DomainChange::Delete).await,
             Self::Delete(delete) => {
-                let message = format!("this permanently deletes all card numbers in {}; confirm with --yes", delete.of.name);
+                let message =
+                    format!("this permanently deletes all card numbers in {}; confirm with --yes", delete.of.name);
                 Err(UsageError(message).into())
             }
         }
@@ -269,7 +270,12 @@ pub async fn wait_for_rotations(client: &Client, name: &KeyName, shred: bool) ->
     }
 }
 
-async fn apply_change(client: &Client, store: &IntentStore, of: DomainArgs, change: DomainChange) -> anyhow::Result<CommandOutput> {
+async fn apply_change(
+    client: &Client,
+    store: &IntentStore,
+    of: DomainArgs,
+    change: DomainChange,
+) -> anyhow::Result<CommandOutput> {
     let params = RequestParams::change_domain(of.name.clone(), change).note(&of.request.note);
     let submitted = store.prepare(client, params, of.request.request_id)?;
     let by = store.finish(&submitted, client.change_domain(&submitted.intent).await)?;

@@ -36,9 +36,10 @@ impl Enrolment {
             }
             ([], [client], 2) if client.tls_spki_sha256.len() == 1 => Entry::Client(client.clone()),
             _ => {
-                return Err(
-                    invalid("it must contain `cluster`, one [[node]] or [[client]] with one TLS key, and nothing else").into()
-                );
+                return Err(invalid(
+                    "it must contain `cluster`, one [[node]] or [[client]] with one TLS key, and nothing else",
+                )
+                .into());
             }
         };
         Ok(Self { cluster: roster.cluster, entry })
@@ -46,7 +47,8 @@ impl Enrolment {
 
     /// The text of its file.
     pub fn text(&self) -> String {
-        let note = "# Enrolment file for the roster. It contains no secrets. Confirm its keys with its owner before you use it.";
+        let note = "# Enrolment file for the roster. It contains no secrets. Confirm its keys with its owner before \
+             you use it.";
         format!("{note}\ncluster = \"{}\"\n{}", self.cluster, self.entry.table())
     }
 }

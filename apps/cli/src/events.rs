@@ -1,8 +1,8 @@
 //! `tally events`: prints a node's events as text lines or as CloudEvents.
 
-use crate::output::{Printer, CommandOutput, UsageError};
+use crate::output::{CommandOutput, Printer, UsageError};
 use crate::policy::now;
-use crate::request::watch::{RETRY_DELAY, OutageNotice, find_node};
+use crate::request::watch::{OutageNotice, RETRY_DELAY, find_node};
 use anyhow::Context as _;
 use std::io::Write as _;
 use std::ops::ControlFlow;

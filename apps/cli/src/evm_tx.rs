@@ -27,7 +27,9 @@ pub fn parse(file: &[u8]) -> Result<Payload, UsageError> {
             (evm_unsigned(&request.fields), request.from)
         }
         Some('[') => {
-            return Err(UsageError("the file holds a JSON list; give one transaction, a JSON object, in each file".into()));
+            return Err(UsageError(
+                "the file holds a JSON list; give one transaction, a JSON object, in each file".into(),
+            ));
         }
         // Hex inside a JSON string.
         Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| UsageError(e.to_string()))?)?, None),
@@ -47,7 +49,8 @@ fn from_hex(text: &str) -> Result<Vec<u8>, UsageError> {
         let message = "the transaction is neither JSON, which begins with {, nor hex";
         return Err(UsageError(format!("{message}: {c:?} (U+{:04X}) is not a hex digit", u32::from(c))));
     }
-    hex::decode(&digits).map_err(|_| UsageError(format!("the transaction is truncated: it has {} hex digits", digits.len())))
+    hex::decode(&digits)
+        .map_err(|_| UsageError(format!("the transaction is truncated: it has {} hex digits", digits.len())))
 }
 
 /// Makes sure that the key is the sender that a file names.

@@ -1,14 +1,16 @@
 //! `tally freeze` and `tally unfreeze`.
 
+use crate::formatting::utc;
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Progress, CommandOutput, field};
+use crate::output::{CommandOutput, Progress, field};
 use crate::profile::ProfileArg;
-use crate::formatting::utc;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_client::{Client, ClientError, Code, Exit, FreezeInfo, Frozen, RequestParams, Refused, Acknowledgements, Unfrozen};
+use tally_client::{
+    Acknowledgements, Client, ClientError, Code, Exit, FreezeInfo, Frozen, Refused, RequestParams, Unfrozen,
+};
 use tally_domain::freeze::LIFTS_MAX;
 use tally_domain::{FreezeName, KeyName, NodeName, Reason, RequestId, Scope};
 
@@ -92,7 +94,8 @@ impl Freeze {
         ];
         lines.extend(delivery_lines(&frozen.told));
         if !usable.is_empty() {
-            let others = "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
+            let others =
+                "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
             lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable.join(", "))));
         }
         lines.push(field("to unfreeze", format!("tally unfreeze{}", option(&scope))));
@@ -147,7 +150,8 @@ impl Unfreeze {
         let mut requests = Vec::new();
         for chunk in lifts.chunks(LIFTS_MAX) {
             let freeze_names = chunk.iter().map(|f| f.name.clone()).collect::<BTreeSet<FreezeName>>();
-            let prepared = store.prepare(&client, RequestParams::unfreeze(&scope, freeze_names)?.note(&self.note), None)?;
+            let prepared =
+                store.prepare(&client, RequestParams::unfreeze(&scope, freeze_names)?.note(&self.note), None)?;
             let progress = Progress::start(&format!("unfreezing {scope}"), None);
             let lifted = client.unfreeze(&prepared.intent).await;
             drop(progress);
@@ -175,7 +179,9 @@ fn remaining_freezes(scope: &Scope, others: &[FreezeInfo]) -> Vec<String> {
 fn nothing_to_lift(endpoint: &str, scope: &Scope, remaining: &[String]) -> ClientError {
     let mut metadata = BTreeMap::from([("scope".to_owned(), scope.as_str().to_owned())]);
     metadata.extend(scope.key().map(|key| ("key".to_owned(), key.to_string())));
-    metadata.extend(remaining.iter().enumerate().map(|(i, overlapping)| (format!("stays_frozen_{}", i + 1), overlapping.clone())));
+    metadata.extend(
+        remaining.iter().enumerate().map(|(i, overlapping)| (format!("stays_frozen_{}", i + 1), overlapping.clone())),
+    );
     let (endpoint, reason, code) = (endpoint.to_owned(), Reason::FreezeNotFound, Code::NotFound);
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
@@ -194,7 +200,10 @@ pub fn delivery_lines(delivery: &Acknowledgements) -> Vec<String> {
         let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
         (!nodes.is_empty()).then(|| field(name, nodes.join(", ")))
     };
-    [line("acknowledged by", &delivery.acknowledged), line("not received by", &delivery.waiting)].into_iter().flatten().collect()
+    [line("acknowledged by", &delivery.acknowledged), line("not received by", &delivery.waiting)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Formats node names as JSON.

@@ -19,7 +19,11 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// Reads a file or standard input. Fails if it exceeds `max_bytes` bytes.
 pub fn read_limited(path: &Path, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
-    if path == Path::new("-") { check_size(read_prefix(path, max_bytes + 1)?, STDIN, max_bytes) } else { file(path, max_bytes) }
+    if path == Path::new("-") {
+        check_size(read_prefix(path, max_bytes + 1)?, STDIN, max_bytes)
+    } else {
+        file(path, max_bytes)
+    }
 }
 
 /// The first `length` bytes of a file, or all of a shorter one; `-` is standard input.
@@ -97,5 +101,7 @@ pub fn network(text: &str) -> Result<Network, String> {
 /// Parses a duration such as `30m` into milliseconds.
 pub fn span(text: &str) -> Result<u64, String> {
     let seconds = tally_domain::time::parse_duration(text).filter(|seconds| *seconds > 0);
-    seconds.map(|seconds| u64::from(seconds) * 1_000).ok_or_else(|| "expected a duration such as 90s, 30m, 8h or 1d".into())
+    seconds
+        .map(|seconds| u64::from(seconds) * 1_000)
+        .ok_or_else(|| "expected a duration such as 90s, 30m, 8h or 1d".into())
 }

@@ -53,7 +53,12 @@ impl IntentStore {
     }
 
     /// Returns the intent stored under `id` if it matches the request parameters. Otherwise signs a new intent.
-    pub fn prepare(&self, client: &Client, params: RequestParams, id: Option<RequestId>) -> anyhow::Result<PreparedIntent> {
+    pub fn prepare(
+        &self,
+        client: &Client,
+        params: RequestParams,
+        id: Option<RequestId>,
+    ) -> anyhow::Result<PreparedIntent> {
         self.prepare_with(client, params, id, |params| Ok(client.seal(params)?))
     }
 

@@ -3,21 +3,21 @@
 mod addresses;
 mod create;
 mod csr;
-mod retirement;
 mod public;
+mod retirement;
 mod shares;
 mod show;
 
 use crate::input;
 use crate::intents::IntentStore;
 use crate::node::signers_of;
-use crate::output::{Printer, CommandOutput};
+use crate::output::{CommandOutput, Printer};
 use crate::profile::ProfileArg;
-use addresses::{Addresses, Chain, AccountArgs, AddressTypeArg};
+use addresses::{AccountArgs, AddressTypeArg, Addresses, Chain};
 use create::Create;
 use csr::Csr;
-use retirement::RetirementArgs;
 use public::Format;
+use retirement::RetirementArgs;
 use shares::Shares;
 use tally_client::KeyBacking;
 use tally_domain::key::change::ShareChange;
@@ -134,7 +134,9 @@ impl Key {
                 };
                 Ok(show::details(&key, &freezes, signers.as_ref()))
             }
-            Self::Address { name, path, chain, kind } => addresses::show_address(&client, &name, &path, chain, &kind, out).await,
+            Self::Address { name, path, chain, kind } => {
+                addresses::show_address(&client, &name, &path, chain, &kind, out).await
+            }
             Self::Addresses(addresses) => addresses.run(&client, out).await,
             Self::Descriptor { account, kind } => account.descriptor(&client, &kind, out).await,
             Self::Xpub(account) => account.xpub(&client, out).await,
@@ -146,8 +148,12 @@ impl Key {
             Self::Reshare { shares, threshold: t, nodes } => {
                 shares.run(&client, profile, ShareChange::Reshare { t, nodes: shares::distinct(nodes)? }, out).await
             }
-            Self::Retire(args) => args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Retire).await,
-            Self::Destroy(args) => args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Destroy).await,
+            Self::Retire(args) => {
+                args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Retire).await
+            }
+            Self::Destroy(args) => {
+                args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Destroy).await
+            }
             Self::Csr(csr) => csr.run(&client, &IntentStore::for_profile(profile.path()?)).await,
         }
     }

@@ -12,15 +12,16 @@ mod audit;
 mod batch;
 mod bench;
 mod bundle;
-mod enrolment;
 mod cert;
+mod crosscheck;
 mod demo;
 mod dev;
 mod disk;
 mod domain;
+mod enrolment;
 mod events;
 mod evm_tx;
-mod crosscheck;
+mod formatting;
 mod freeze;
 mod hsm;
 mod input;
@@ -36,15 +37,14 @@ mod programs;
 mod recovery;
 mod report;
 mod request;
+mod risk_provider;
 mod setup;
 mod sign;
-mod risk_provider;
 mod token;
-mod formatting;
 mod wrap;
 
 use clap::{Parser, Subcommand};
-use output::{Printer, CommandOutput};
+use output::{CommandOutput, Printer};
 use std::process::ExitCode;
 
 /// Use and administer a Tigertally cluster, which signs with threshold keys and HSM keys under a policy.

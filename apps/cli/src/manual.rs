@@ -42,7 +42,10 @@ impl Man {
         command.build();
         let mut pages = Vec::new();
         write_pages(&command, &self.dir, &mut pages)?;
-        Ok(CommandOutput::success(format!("{} pages in {}", pages.len(), self.dir.display()), json!({ "pages": pages })))
+        Ok(CommandOutput::success(
+            format!("{} pages in {}", pages.len(), self.dir.display()),
+            json!({ "pages": pages }),
+        ))
     }
 }
 

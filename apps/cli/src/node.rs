@@ -3,10 +3,10 @@
 mod brief;
 mod certificates;
 mod health;
-mod state_sync;
 mod replicas;
 pub mod signers;
 mod sinks;
+mod state_sync;
 mod suspicion;
 mod work;
 
@@ -15,11 +15,11 @@ use crate::output::{CommandOutput, field};
 use crate::policy::now;
 use crate::profile::ProfileArg;
 use futures_util::future::join_all;
-use health::{NodeResponse, Validity, VoterAvailability, skewed_clocks, is_skewed, problems};
+use health::{NodeResponse, Validity, VoterAvailability, is_skewed, problems, skewed_clocks};
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
 use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
-use tally_domain::time::{median_offset, format_offset, format_duration};
+use tally_domain::time::{format_duration, format_offset, median_offset};
 use tally_domain::{KeyName, UnixMillis};
 
 /// `tally node ...`
@@ -70,8 +70,8 @@ fn clock_offset(there: UnixMillis, here: UnixMillis) -> i64 {
     i64::try_from(i128::from(there.0) - i128::from(here.0)).unwrap_or(i64::MAX)
 }
 
-/// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does not
-/// count against the nodes.
+/// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does
+/// not count against the nodes.
 fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
     let (problems, votes) = (problems(responses), VoterAvailability::of(responses));
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
@@ -85,7 +85,10 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
     let record = if verbose { record } else { brief::record };
     text.extend(responses.iter().map(|(endpoint, response)| record(endpoint, response)));
     if is_skewed(local_offset_ms) {
-        text.push(format!("This machine's clock is {}, compared with most nodes: correct it.", format_offset(local_offset_ms)));
+        text.push(format!(
+            "This machine's clock is {}, compared with most nodes: correct it.",
+            format_offset(local_offset_ms)
+        ));
     }
     let nodes: Vec<_> = responses.iter().map(|(endpoint, response)| to_json(endpoint, response)).collect();
     let off = skewed_clocks(responses);
@@ -129,7 +132,9 @@ fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
             Some(ms) => format!("reachable, clock {}{bundle}", format_offset(ms)),
             None if p.reachable => format!("reachable{bundle}"),
             None => match p.last_heard {
-                Some(at) => format!("unreachable for {}", format_duration(node.time.0.saturating_sub(at.0) / 1_000 * 1_000)),
+                Some(at) => {
+                    format!("unreachable for {}", format_duration(node.time.0.saturating_sub(at.0) / 1_000 * 1_000))
+                }
                 None => "unreachable".into(),
             },
         };
@@ -359,8 +364,14 @@ pub mod tests {
             (&peer["node"], &peer["reachable"], &peer["clock_offset_ms"]),
             (&json!("node-2"), &json!(true), &json!(-1_250))
         );
-        assert_eq!((&document["peers"][1]["fenced"], &document["peers"][1]["clock_offset_ms"]), (&json!(true), &json!(null)));
-        assert_eq!((&document["keys"], &document["sessions"], &document["log_size"]), (&json!(2), &json!(6), &json!(812)));
+        assert_eq!(
+            (&document["peers"][1]["fenced"], &document["peers"][1]["clock_offset_ms"]),
+            (&json!(true), &json!(null))
+        );
+        assert_eq!(
+            (&document["keys"], &document["sessions"], &document["log_size"]),
+            (&json!(2), &json!(6), &json!(812))
+        );
         let (hot, cold) = (&document["work"]["keys"][0], &document["work"]["keys"][1]);
         assert_eq!(
             (&hot["name"], &hot["last_signature_ms"], &hot["age_ms"]),
@@ -386,7 +397,9 @@ pub mod tests {
             "node-1 up at a: signer, 0.1.0, bundle 1, HSM ok, 0 of 0 peers"
         );
         assert!(brief::record("a", &Ok(full_status())).contains("FENCED"));
-        assert!(text(full_status(), true).contains("812 entries") && !text(full_status(), false).contains("812 entries"));
+        assert!(
+            text(full_status(), true).contains("812 entries") && !text(full_status(), false).contains("812 entries")
+        );
     }
 
     #[test]
@@ -395,7 +408,8 @@ pub mod tests {
         assert!(!healthy.contains("UNHEALTHY") && !healthy.contains("This machine"));
         let behind = format!("{:?}", render(&[("a", Ok(node("node-1")))], -420_000, false));
         assert!(
-            behind.contains("This machine's clock is 7 min behind, compared with most nodes") && behind.contains("Done")
+            behind.contains("This machine's clock is 7 min behind, compared with most nodes")
+                && behind.contains("Done")
         );
         let over = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
         let text = format!("{:?}", render(&[("a", Ok(over))], 0, false));

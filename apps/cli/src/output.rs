@@ -186,7 +186,9 @@ fn error_document(exit: Exit, message: &str) -> Value {
 }
 
 /// The note that replaces a long number that was given in the wrong place.
-const REDACTION_NOTE: &str = "note: a long number was redacted because it may be a card number. Pass card numbers on standard input, never as arguments. Other users may have seen the command line, and it may be in the shell history.";
+const REDACTION_NOTE: &str = "note: a long number was redacted because it may be a card number. Pass card numbers on \
+     standard input, never as arguments. Other users may have seen the command line, and it may be in the shell \
+     history.";
 
 /// Prints an argument error or the requested help, and returns the exit code.
 pub fn report_parse_error(error: &clap::Error) -> ExitCode {

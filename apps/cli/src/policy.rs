@@ -1,14 +1,13 @@
 //! `tally policy`: inspects bundles, proposes them to the nodes, and shows the usage of their velocity limits.
 
 mod advice;
-mod simulate;
 mod check;
 mod diff;
 mod enrol;
+mod evaluation;
 mod explain;
 mod fetch;
 mod init;
-mod evaluation;
 mod limits;
 mod live;
 pub mod nodes;
@@ -16,11 +15,12 @@ mod prove;
 mod read;
 mod show;
 mod sign;
+mod simulate;
 mod test;
 
-pub use simulate::simulate_intent;
 pub use limits::remaining as limits_left;
-pub use read::{LoadedBundle, load, now, from_bytes};
+pub use read::{LoadedBundle, from_bytes, load, now};
+pub use simulate::simulate_intent;
 
 use crate::input;
 use crate::output::{CommandOutput, UsageError};

@@ -15,7 +15,9 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
     let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
-    let missing =
-        format!("the program `{name}` was not found next to `tally` or on the PATH; pass {option} PATH, or install the Cargo package {name}");
+    let missing = format!(
+        "the program `{name}` was not found next to `tally` or on the PATH; pass {option} PATH, or install the Cargo \
+         package {name}"
+    );
     found.ok_or_else(|| UsageError(missing).into())
 }

@@ -4,7 +4,7 @@
 mod prune;
 mod status;
 
-use crate::output::{Printer, CommandOutput};
+use crate::output::{CommandOutput, Printer};
 use crate::profile::ProfileArg;
 use crate::programs;
 use anyhow::Context as _;

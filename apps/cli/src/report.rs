@@ -1,8 +1,8 @@
 //! `tally report`: summarizes a period of one node's audit log as text, printable HTML or CSV.
 
-use crate::output::{Printer, CommandOutput, UsageError};
+use crate::output::{CommandOutput, Printer, UsageError};
 use crate::policy::now;
-use crate::request::list::{when_indexed, since, until};
+use crate::request::list::{since, until, when_indexed};
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
@@ -40,7 +40,8 @@ impl Report {
             return Err(UsageError("the period must begin before it ends, and before now".into()).into());
         }
         let tenants = if self.all_tenants { Tenants::All } else { Tenants::Own };
-        let report = async || when_indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
+        let report =
+            async || when_indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
         let Some(path) = &self.out else {
             let report = report().await?.found;
             let tables: Vec<_> = report.tables.iter().map(table_json).collect();

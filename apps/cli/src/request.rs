@@ -4,9 +4,9 @@ pub mod list;
 pub mod watch;
 
 use crate::approve;
-use crate::input;
-use crate::output::{Printer, CommandOutput, field};
 use crate::formatting::utc;
+use crate::input;
+use crate::output::{CommandOutput, Printer, field};
 use serde_json::{Value, json};
 use tally_client::{Client, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;
@@ -79,7 +79,9 @@ impl Request {
             Self::List(list) => list.run(client, out).await,
             Self::Outcome { id, progress, transaction } => {
                 let not_notified = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
-                let lines = not_notified.iter().map(|(endpoint, explain_state)| field("not notified", format!("{endpoint}: {explain_state}")));
+                let lines = not_notified
+                    .iter()
+                    .map(|(endpoint, explain_state)| field("not notified", format!("{endpoint}: {explain_state}")));
                 let lines: Vec<_> =
                     std::iter::once(format!("request {id} is {}", progress.as_str())).chain(lines).collect();
                 let not_notified: Vec<_> = not_notified.iter().map(|(endpoint, _)| endpoint).collect();
@@ -94,15 +96,22 @@ impl Request {
 
 fn render_cancelled(request: &RequestInfo) -> CommandOutput {
     let head = "CANCELLED: the request can no longer be signed";
-    CommandOutput::success(format!("{head}\n{}", record(request)), to_json_with(request, json!({ "verdict": "cancelled" })))
+    CommandOutput::success(
+        format!("{head}\n{}", record(request)),
+        to_json_with(request, json!({ "verdict": "cancelled" })),
+    )
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.
 fn render_cancel_plan(request: &RequestInfo, me: &ClientId) -> CommandOutput {
     let (would_cancel, head) = match &request.state {
-        _ if request.client != *me => (false, format!("the request belongs to {}, and only that client can cancel it", request.client)),
+        _ if request.client != *me => {
+            (false, format!("the request belongs to {}, and only that client can cancel it", request.client))
+        }
         RequestState::Completed(_) => (false, "the request is completed, and cannot be cancelled".into()),
-        RequestState::Refused(state_text) if state_text == Reason::Cancelled.as_str() => (false, "the request is already cancelled".into()),
+        RequestState::Refused(state_text) if state_text == Reason::Cancelled.as_str() => {
+            (false, "the request is already cancelled".into())
+        }
         _ if !Action::CANCELLABLE.iter().any(|action| action.as_str() == request.action) => {
             (false, format!("{} requests cannot be cancelled", request.action))
         }
@@ -145,7 +154,8 @@ fn state_text(r: &RequestInfo) -> String {
 }
 
 /// The text for a request that a node has started and not finished, even if an earlier attempt was refused.
-const NO_RESULT_YET: &str = "The request has no result yet: it is in progress, or the last attempt failed because nodes were unreachable. Send it again with the same request ID to resume it.";
+const NO_RESULT_YET: &str = "The request has no result yet: it is in progress, or the last attempt failed because \
+     nodes were unreachable. Send it again with the same request ID to resume it.";
 
 /// Explains a state. Returns `None` for an error reason that this version does not know.
 fn explain_state(state: &RequestState) -> Option<&'static str> {
@@ -258,7 +268,11 @@ mod tests {
             assert!(output.contains(&format!("\"would_cancel\": Bool({would_cancel})")), "{output}");
         }
         let output = format!("{:?}", render_cancelled(&request(refused("CANCELLED"))));
-        for part in ["CANCELLED: the request can no longer be signed", Reason::Cancelled.sentence(), "\"verdict\": String(\"cancelled\")"] {
+        for part in [
+            "CANCELLED: the request can no longer be signed",
+            Reason::Cancelled.sentence(),
+            "\"verdict\": String(\"cancelled\")",
+        ] {
             assert!(output.contains(part), "{part}: {output}");
         }
     }

@@ -4,12 +4,12 @@ pub mod client;
 pub mod node;
 mod pin;
 
-use crate::enrolment::Enrolment;
 use crate::cert::holder::{ENROLMENT_FILE, TlsOwner};
 use crate::cert::{self, pem};
 use crate::disk;
-use crate::output::{CommandOutput, field};
+use crate::enrolment::Enrolment;
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
 
@@ -36,7 +36,8 @@ impl std::str::FromStr for Address {
             })
         };
         read().ok_or(
-            "expected the host and port at which the node is reached, such as node-1.example:7101, 10.0.0.1:7101 or [fd00::1]:7101",
+            "expected the host and port at which the node is reached, such as node-1.example:7101, 10.0.0.1:7101 or \
+             [fd00::1]:7101",
         )
     }
 }
@@ -58,7 +59,8 @@ fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
 /// Writes the first certificate request. Call this after writing the enrolment file.
 fn first_request(dir: &Path) -> anyhow::Result<CommandOutput> {
     let holder = TlsOwner::open(dir)?;
-    let next_step = format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
+    let next_step =
+        format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
     holder.request(&pem::read_key(&holder.tls.key)?, &next_step)
 }
 

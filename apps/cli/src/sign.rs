@@ -17,11 +17,11 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_chains::chain_of;
-use tally_client::{Client, RequestParams, SignedIntent, Signed};
+use tally_client::{Client, RequestParams, Signed, SignedIntent};
 use tally_domain::signatures::RawDigest;
 use tally_domain::text::{self, strip_bom};
 use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId, WalletKind};
-use wallet::{WalletOptions, SignInput};
+use wallet::{SignInput, WalletOptions};
 
 /// `tally sign`
 #[derive(Debug, clap::Args)]
@@ -147,7 +147,8 @@ impl Content {
     fn other_params(&self, key: KeyName) -> anyhow::Result<RequestParams> {
         if let Some(file) = &self.typed_data {
             let saved = input::read(file)?;
-            let json = text::read(&saved).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
+            let json =
+                text::read(&saved).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
             let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;
             return Ok(RequestParams::sign_typed_data(key, &chain, json));
         }
@@ -176,25 +177,34 @@ impl Sign {
             anyhow::ensure!(has_file, UsageError("--out is for --psbt and --solana-tx".into()));
             disk::must_be_new(out)?;
         }
-        let SignInput { params, encoding, mut notes } = self.content.to_params(&client, self.key, self.path, &self.hints).await?;
+        let SignInput { params, encoding, mut notes } =
+            self.content.to_params(&client, self.key, self.path, &self.hints).await?;
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
-        let prepared =
-            store.prepare_with(&client, params.note(&self.note), self.request_id, |params| self.sources.sign_intent(&client, params))?;
+        let prepared = store.prepare_with(&client, params.note(&self.note), self.request_id, |params| {
+            self.sources.sign_intent(&client, params)
+        })?;
         let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
         let intent = prepared.intent;
         let verified = crosscheck::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
             let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
-            saved.with_context(|| format!("cannot save the payload, but it is signed; to retrieve it, run the command again with --request-id \
-                 {}", intent.request_id()))?;
+            saved.with_context(|| {
+                format!(
+                    "cannot save the payload, but it is signed; to retrieve it, run the \
+                 command again with --request-id {}",
+                    intent.request_id()
+                )
+            })?;
         }
-        notes.extend(invisible_byte_notes(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
+        notes
+            .extend(invisible_byte_notes(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
         if intent.intent().kind == ContentKind::BitcoinMessage
             && intent.intent().path.is_root()
             && signed.home.is_none()
         {
             notes.push(
-                "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0".into(),
+                "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0"
+                    .into(),
             );
         }
         render(&intent, &signed, &verified, &notes, self.out.as_deref())
@@ -264,7 +274,8 @@ fn invisible_byte_notes(kind: ContentKind, content: &[u8]) -> Vec<&'static str> 
         (content.ends_with(b"\n"), "the message ends with a newline, which is signed with it"),
         (
             content.windows(2).any(|pair| pair == b"\r\n"),
-            "lines of the message end with CR LF, as on Windows: the signature is not valid for the same text with LF endings",
+            "lines of the message end with CR LF, as on Windows: the signature is not valid for the same text with \
+             LF endings",
         ),
     ];
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, message)| message).collect()
@@ -330,6 +341,9 @@ mod tests {
         let both = notes(b"\xef\xbb\xbfhello\n");
         assert!(both.contains("byte-order mark") && both.contains("newline"), "{both}");
         assert!(notes(b"\xff\xfeh\0i\0").contains("UTF-16"));
-        assert!(invisible_byte_notes(ContentKind::Iso20022, b"<Document/>\n").is_empty(), "a file is verified as a file");
+        assert!(
+            invisible_byte_notes(ContentKind::Iso20022, b"<Document/>\n").is_empty(),
+            "a file is verified as a file"
+        );
     }
 }

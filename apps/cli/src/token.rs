@@ -4,11 +4,11 @@
 mod import;
 
 use crate::domain::with_verdict;
+use crate::formatting::utc;
 use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::{BoundCard, Client, DoneBy, Exit, RequestParams, TokenInfo};
@@ -177,7 +177,11 @@ impl Reveal {
             (false, false) => Form::Masked,
         };
         let call = Call::Reveal { token: self.token, form };
-        let prepared = store.prepare(client, RequestParams::tokens(domain.clone(), &self.purpose, call).note(&note), request_id)?;
+        let prepared = store.prepare(
+            client,
+            RequestParams::tokens(domain.clone(), &self.purpose, call).note(&note),
+            request_id,
+        )?;
         let revealed = store.finish(&prepared, client.reveal(&prepared.intent).await)?;
         let value = std::str::from_utf8(revealed.value.expose())?;
         let fields = vec![field("card", value)];
@@ -215,11 +219,17 @@ impl TokenArgs {
 }
 
 impl TokenArgs {
-    async fn set_suspended(self, client: &Client, store: &IntentStore, suspended: bool) -> anyhow::Result<CommandOutput> {
+    async fn set_suspended(
+        self,
+        client: &Client,
+        store: &IntentStore,
+        suspended: bool,
+    ) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
         let token = self.token.clone();
         let call = if suspended { Call::Suspend { token } } else { Call::Resume { token } };
-        let prepared = store.prepare(client, RequestParams::tokens(domain.clone(), "", call).note(&note), request_id)?;
+        let prepared =
+            store.prepare(client, RequestParams::tokens(domain.clone(), "", call).note(&note), request_id)?;
         let outcome = match suspended {
             true => client.suspend_token(&prepared.intent).await,
             false => client.resume_token(&prepared.intent).await,
@@ -235,7 +245,8 @@ impl Delete {
     async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
         let id = request_id_or_new(client, request_id)?;
-        let bound_subject = self.subject.map(|subject| BoundCard::of_subject(client.profile(), id, subject)).transpose()?;
+        let bound_subject =
+            self.subject.map(|subject| BoundCard::of_subject(client.profile(), id, subject)).transpose()?;
         let call = match (&bound_subject, self.token) {
             (Some(bound_subject), _) => Call::DeleteSubject { subject: bound_subject.commitment() },
             (None, Some(token)) => Call::Delete { token },

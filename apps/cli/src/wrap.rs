@@ -6,7 +6,7 @@ mod show;
 mod text;
 
 use crate::intents::IntentStore;
-use crate::output::{Printer, CommandOutput};
+use crate::output::{CommandOutput, Printer};
 use crate::profile::ProfileArg;
 use call::{Generate, Rewrap, Seal, Unwrap};
 use lifecycle::{Create, Destroy, KekArgs, VersionArgs};

@@ -18,17 +18,17 @@
 
 #[path = "../../../tests/e2e/harness"]
 mod harness {
+    pub mod approvers;
     pub mod certs;
     pub mod cluster;
-    pub mod orders;
-    pub mod people;
     pub mod ports;
     pub mod programs;
+    pub mod requests;
     pub mod wait;
 }
 
 use harness::cluster::Cluster;
-use harness::orders::{create_fast, say};
+use harness::requests::{create_fast, say};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,10 +71,12 @@ impl Samples {
     }
 
     fn print(&mut self, phase: &str) -> f64 {
-        let ([p50, p99], [baseline50, baseline99]) = (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.baseline));
+        let ([p50, p99], [baseline50, baseline99]) =
+            (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.baseline));
         let (count, failed, mib) = (self.signing.len(), self.failed, self.memory / 1024);
         println!(
-            "{phase:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 {baseline50:.2} ms, p99 {baseline99:.2} ms; memory {mib} MiB"
+            "{phase:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 \
+             {baseline50:.2} ms, p99 {baseline99:.2} ms; memory {mib} MiB"
         );
         p99
     }
@@ -214,7 +216,8 @@ fn main() {
 
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     println!(
-        "offered {offered:.0} requests a second, {:.1} times the capacity: {} signed, {} shed, {} failed or still pending",
+        "offered {offered:.0} requests a second, {:.1} times the capacity: {} signed, {} shed, {} failed or still \
+         pending",
         offered / rate,
         count(&counts.signed),
         count(&counts.shed),
@@ -224,5 +227,8 @@ fn main() {
     let busy = during.print("under");
     after.print("after");
     println!("p99 under load is {:.1} times its earlier value (the target is at most 3)", busy / quiet);
-    println!("memory is {:.2} times its earlier value (the target is at most 1.5)", during.memory as f64 / before.memory as f64);
+    println!(
+        "memory is {:.2} times its earlier value (the target is at most 1.5)",
+        during.memory as f64 / before.memory as f64
+    );
 }

@@ -17,13 +17,13 @@
 
 #[path = "../../../tests/e2e/harness"]
 mod harness {
+    pub mod approvers;
     pub mod certs;
     pub mod cluster;
-    pub mod orders;
-    pub mod people;
     pub mod ports;
     pub mod programs;
     pub mod raw;
+    pub mod requests;
     pub mod wait;
 }
 #[path = "../../../tests/e2e/limits_votes.rs"]
@@ -32,15 +32,15 @@ mod limits_votes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use harness::cluster::{Cluster, Makeup};
-use harness::orders::{create_fast, say};
-use limits_votes::Asker;
+use harness::cluster::{Cluster, ClusterSpec};
+use harness::requests::{create_fast, say};
+use limits_votes::VoteRequester;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tally_client::SignedIntent;
 use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::{Store as _, Write, WriteBatch};
 use tally_domain::reservation::Claimant;
-use tally_domain::ports::store::{WriteBatch, Store as _, Write};
 use tally_domain::vote::VOTE_TYPE;
 use tally_domain::{Charge, RequestId, Tenant};
 use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
@@ -67,12 +67,12 @@ fn main() {
 async fn measure() {
     let limits = "[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = 3\nper = \"1h\"\n";
     let limits = limits.replace("count = 3", &format!("count = {LIMIT_MAX}"));
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(&limits) });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(&limits) });
     (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let requesters = join_all(VOTERS.map(|voter| Asker::new(&cluster, 0, voter))).await;
+    let requesters = join_all(VOTERS.map(|voter| VoteRequester::new(&cluster, 0, voter))).await;
     let store = SqliteStore::open(&cluster.dir.path().join("floor.db")).unwrap();
     let cores = std::thread::available_parallelism().unwrap().get();
 
@@ -84,12 +84,15 @@ async fn measure() {
         record("one peer echo", began);
 
         let intent = client.seal(say(&format!("request {round}"))).unwrap();
-        let body = requesters[0]
-            .body(&intent, Some(limits_votes::claims(&Charge { max: LIMIT_MAX, ..limits_votes::charge() }, round.into())));
+        let body = requesters[0].body(
+            &intent,
+            Some(limits_votes::reservations(&Charge { max: LIMIT_MAX, ..limits_votes::charge() }, round.into())),
+        );
         // A leader forwards the client's signed intent and the body of its own vote.
         let request = requesters[0].request(&intent, body.to_bytes());
         let began = Instant::now();
-        let mut responses: FuturesUnordered<_> = requesters.iter().map(|requester| requester.ask(request.clone())).collect();
+        let mut responses: FuturesUnordered<_> =
+            requesters.iter().map(|requester| requester.request_vote(request.clone())).collect();
         let mut votes = Vec::new();
         while let Some(response) = responses.next().await {
             let vote = response.unwrap().vote.expect("the limit bucket has budget");
@@ -133,11 +136,14 @@ async fn measure() {
     let round = p50("the round");
     println!("baseline {baseline:.3} ms on {cores} cores; the round is {:.2} times that", round / baseline);
     let baseline_all_votes = baseline + (VOTERS.len() - VOTES_NEEDED) as f64 * verification;
-    println!("with the verification of every voter's vote {baseline_all_votes:.3} ms, {:.2} times that", round / baseline_all_votes);
+    println!(
+        "with the verification of every voter's vote {baseline_all_votes:.3} ms, {:.2} times that",
+        round / baseline_all_votes
+    );
 }
 
 /// The admission checks before a vote: verify the client's signature, decode the content, and evaluate the policy.
-fn admit(requester: &Asker<'_>, intent: &SignedIntent) {
+fn admit(requester: &VoteRequester<'_>, intent: &SignedIntent) {
     let subject = requester.subject(intent);
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
@@ -152,7 +158,7 @@ fn admit(requester: &Asker<'_>, intent: &SignedIntent) {
 }
 
 /// Verifies a vote as a leader does.
-fn verify(requester: &Asker<'_>, vote: &v1::Statement) {
+fn verify(requester: &VoteRequester<'_>, vote: &v1::Statement) {
     let vote: SignedMessage = prost::Message::decode(prost::Message::encode_to_vec(vote).as_slice()).unwrap();
     vote.open(VOTE_TYPE, requester.bundle.roster()).unwrap();
 }

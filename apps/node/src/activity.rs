@@ -5,14 +5,14 @@
 
 use crate::disk::commit;
 use crate::events::reader;
-use crate::pipeline::Call;
 use crate::log::checkpoint;
 use crate::node::{Node, now};
+use crate::pipeline::Call;
 use crate::timings::timings;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
-use tally_activity::{ActivityError, Index, Language, Period, Report, LogRoot, Scope};
+use tally_activity::{ActivityError, Index, Language, LogRoot, Period, Report, Scope};
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
@@ -56,7 +56,9 @@ pub async fn query<T: Send + 'static>(
     let (permit, node) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
     let work = move || {
         let _place = permit;
-        catch_up(&node, timings().index_catch_up, |index, behind| Ok(Indexed { found: run_query(index, behind)?, behind }))
+        catch_up(&node, timings().index_catch_up, |index, behind| {
+            Ok(Indexed { found: run_query(index, behind)?, behind })
+        })
     };
     Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
 }
@@ -92,7 +94,8 @@ pub async fn maintain(node: Arc<Node>) {
         let (task_node, mut pause) = (node.clone(), IDLE_PAUSE);
         if now().minus(FOLLOW_MS).0 < node.activity.queried_at.load(Ordering::Relaxed) {
             // Errors are ignored here. The next query hits the same error and reports it.
-            let turn = tokio::task::spawn_blocking(move || catch_up(&task_node, WORK_SLICE, |_, behind| Ok(behind))).await;
+            let turn =
+                tokio::task::spawn_blocking(move || catch_up(&task_node, WORK_SLICE, |_, behind| Ok(behind))).await;
             pause = if matches!(turn, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
         }
         tokio::time::sleep(pause).await;
@@ -130,7 +133,8 @@ pub async fn record_outcome(Call { node, client, envelope }: Call) -> Result<(),
         .filter(|outcome| outcome.client == client)
         .ok_or(Reason::IntentSignature)?;
     let row = node.store.request(&outcome.tenant, &outcome.request_id)?;
-    let row = row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
+    let row =
+        row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
         Err(range("reporting an outcome requires bundle edition 2"))
     } else if row.reserved_id.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
@@ -141,6 +145,13 @@ pub async fn record_outcome(Call { node, client, envelope }: Call) -> Result<(),
     } else if contains_pan(outcome.transaction.as_bytes()) {
         Err(Refusal::new(Reason::CardInText).with("field", "transaction"))
     } else {
-        commit(&node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(EventBody::OutcomeReported { outcome: envelope })] }).await
+        commit(
+            &node,
+            WriteBatch {
+                writes: Vec::new(),
+                log_entries: vec![node.log_entry(EventBody::OutcomeReported { outcome: envelope })],
+            },
+        )
+        .await
     }
 }

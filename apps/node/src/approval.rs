@@ -6,7 +6,7 @@ pub mod cancel;
 mod gossip;
 mod view;
 
-pub use gossip::{deliver_result, on_announcement, gossip_pending, broadcast_result};
+pub use gossip::{broadcast_result, deliver_result, gossip_pending, on_announcement};
 pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
 
 use crate::disk::commit;
@@ -17,13 +17,13 @@ use crate::request::decisions;
 use crate::request::tenants;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::{Origin, EventBody};
+use tally_audit::event::{EventBody, Origin};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
-use tally_domain::ports::store::{ApprovalRow, RequestRow, RequestState, WriteBatch, PendingApprovalRow};
+use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
-use tally_signer::admit::{self, VerifiedIntent, SignRequest};
+use tally_signer::admit::{self, SignRequest, VerifiedIntent};
 use tally_signer::approval::{ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch};
 use tally_signer::hsm_sign::{self, HsmSignRequest};
 use tally_signer::retirement::RetirementRequest;
@@ -189,7 +189,12 @@ async fn queue_for_approval(node: &Arc<Node>, opened: &VerifiedIntent, origin: O
     }
 }
 
-async fn start_pending(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, missing: &Refusal) -> Result<RequestName, Refusal> {
+async fn start_pending(
+    node: &Arc<Node>,
+    opened: &VerifiedIntent,
+    origin: Origin,
+    missing: &Refusal,
+) -> Result<RequestName, Refusal> {
     let decoded = decode(node, opened.clone(), node.name()).await?;
     let _learning = node.approvals.write_lock().await;
     let is_new = store_pending(node, &decoded, origin, node.name(), missing).await?;

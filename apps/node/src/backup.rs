@@ -7,7 +7,7 @@ pub mod status;
 
 use crate::disk::commit;
 use crate::disk::failpoint::{Failpoint, Moment};
-use crate::node::backups::{StoredBackup, BackupTarget};
+use crate::node::backups::{BackupTarget, StoredBackup};
 use crate::node::{Node, fresh_rng, now};
 use crate::timings::{Task, timings};
 use anyhow::Context as _;
@@ -42,7 +42,10 @@ pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<StoredBackup, Refus
 /// # Errors
 /// As [`with_backup_dir`].
 pub async fn discard(node: &Arc<Node>, file: String) -> anyhow::Result<()> {
-    with_backup_dir(node, move |node, target| Ok(target.backup_dir.discard(&file).map(|()| scan::record_file(node, &file, None))?)).await
+    with_backup_dir(node, move |node, target| {
+        Ok(target.backup_dir.discard(&file).map(|()| scan::record_file(node, &file, None))?)
+    })
+    .await
 }
 
 /// Runs the blocking `work` while no other task of this node uses the backup directory.
@@ -90,7 +93,8 @@ pub async fn share(node: &Arc<Node>, record: &KeyRecord, share: &BareShare) -> R
     if node.backups.target().is_none() {
         return Ok(());
     }
-    let StoredBackup { digest, recovery_key, .. } = store(node, share::draft(record, node.name(), share.scalar())).await?;
+    let StoredBackup { digest, recovery_key, .. } =
+        store(node, share::draft(record, node.name(), share.scalar())).await?;
     let body = EventBody::BackedUp { key: record.name.clone(), epoch: record.epoch, file: digest, recovery_key };
     commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(body)] }).await
 }
@@ -108,7 +112,10 @@ pub async fn maintain(node: Arc<Node>) {
             }
             for held in node.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
                 let name = &held.record.name;
-                if retry || !node.backups.inventory().failed.contains_key(name) || has_backup(&node, Kind::Share, &held.record) {
+                if retry
+                    || !node.backups.inventory().failed.contains_key(name)
+                    || has_backup(&node, Kind::Share, &held.record)
+                {
                     match write_missing(&node, &held.record).await {
                         Ok(()) => node.backups.inventory().failed.remove(name),
                         Err(refusal) => node.backups.inventory().failed.insert(name.clone(), refusal.to_string()),

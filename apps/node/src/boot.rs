@@ -1,25 +1,25 @@
 //! Starts a node: opens its store, policy bundle and HSM, and certifies a new boot key. `serve` then runs the node.
 
-mod offline;
 mod bundle_dir;
 mod check;
-mod startup_bundle;
 mod follow;
+mod hsm;
 mod log_check;
 pub mod memory;
-pub mod store_move;
+mod offline;
 mod reload;
 pub mod restore;
 mod serve;
+mod startup_bundle;
 mod store;
-mod hsm;
+pub mod store_move;
 
-pub use offline::{accept_restore, lift_ban};
 pub use bundle_dir::load_bundle;
 pub use check::check_config;
+pub use hsm::init_identity;
+pub use offline::{accept_restore, lift_ban};
 pub use serve::run;
 pub use store::needs_restart;
-pub use hsm::init_identity;
 
 use crate::config::Config;
 use crate::disk;
@@ -32,6 +32,7 @@ use crate::net::tls::Tls;
 use crate::node::approvals::Approvals;
 use crate::node::backups::Backups;
 use crate::node::bans::Bans;
+use crate::node::buckets::BucketCache;
 use crate::node::bundles::Bundles;
 use crate::node::checkpoints::Checkpoints;
 use crate::node::checks::Checks;
@@ -41,22 +42,21 @@ use crate::node::freezes::Freezes;
 use crate::node::hsm_backups::HsmBackups;
 use crate::node::hsm_keys::HsmKeys;
 use crate::node::keks::Keks;
-use crate::node::retirements::KeyRetirements;
 use crate::node::keys::Keys;
 use crate::node::last_signed::LastSigned;
 use crate::node::last_written::LastWritten;
-use crate::node::state_sync::StateSyncStatus;
-use crate::node::buckets::BucketCache;
 use crate::node::named_buckets::NamedBuckets;
 use crate::node::reload::LastReload;
 use crate::node::replicas::Replication;
+use crate::node::retirements::KeyRetirements;
 use crate::node::shares::Shares;
 use crate::node::sinks::Sinks;
+use crate::node::state_sync::StateSyncStatus;
 use crate::node::{Node, fresh_rng, now};
 use crate::sign;
 use crate::telemetry::metrics::{Metrics, hsm::MeteredHsm};
-use startup_bundle::StartupBundle;
 use log_check::UnverifiedLog;
+use startup_bundle::StartupBundle;
 use store::WritableStore;
 
 use crate::node::logged_decisions::LoggedDecisions;
@@ -68,15 +68,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::ports::hsm::Hsm;
-use tally_domain::ports::store::{WriteBatch, Store, Write};
+use tally_domain::ports::store::{Store, Write, WriteBatch};
 use tally_domain::restored::Start;
 use tally_domain::{Incarnation, NodeName};
 use tally_policy::Bundle;
 use tally_replica::Replica;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::fence::PeerRecord;
-use tally_signer::state_sync;
 use tally_signer::presign::Pool;
+use tally_signer::state_sync;
 use tally_store::SqliteStore;
 
 /// Runs the startup checks and builds the node's state. Also returns the older part of the audit log, which is verified
@@ -99,8 +99,9 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
     let tls = Tls::load(&config.tls)?;
     if !own.has_tls_key(&tls.spki_sha256()?) {
         bail!(
-            "the key of {} is not the one that the roster names for `{}` in bundle {}: put that key in place. If the TLS \
-             key was renewed since, restore a copy of the disk from after the renewal, or replace the node (docs/runbooks/restore.md)",
+            "the key of {} is not the one that the roster names for `{}` in bundle {}: put that key in place. If the \
+             TLS key was renewed since, restore a copy of the disk from after the renewal, or replace the node \
+             (docs/runbooks/restore.md)",
             config.tls.cert.display(),
             config.name,
             bundle.version()
@@ -237,7 +238,8 @@ fn uncertified(config: &Config, incarnation: Incarnation) -> UncertifiedBootKey 
 
 /// The stored boot history and signed messages of a node.
 fn peer_record(store: &dyn Store, node: &NodeName) -> anyhow::Result<PeerRecord> {
-    let record = store.peer_state(node)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
+    let record =
+        store.peer_state(node)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
     record.with_context(|| format!("cannot decode the stored record of {node}: the store is damaged"))
 }
 
@@ -252,10 +254,8 @@ async fn start_incarnation(
 ) -> anyhow::Result<(BootIdentity, Vec<Start>)> {
     let incarnation = Incarnation(store.incarnation()?.0 + 1);
     let uncertified = uncertified(config, incarnation);
-    let signature = hsm
-        .sign_identity(uncertified.to_sign())
-        .await
-        .context("the HSM cannot sign with this node's identity key")?;
+    let signature =
+        hsm.sign_identity(uncertified.to_sign()).await.context("the HSM cannot sign with this node's identity key")?;
     let boot = uncertified.certify(hsm.identity().to_string(), signature);
     let entry = boot.log_entry(
         now(),

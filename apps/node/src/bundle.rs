@@ -5,10 +5,10 @@ pub mod consents;
 pub mod editions;
 pub mod encode;
 pub mod gossip;
-pub mod simulate;
+pub mod leader_bundle;
 mod membership;
 pub mod propose;
-pub mod leader_bundle;
+pub mod simulate;
 pub mod veto;
 mod vote;
 

@@ -8,19 +8,19 @@ mod parse_error;
 mod policy;
 mod recovery;
 mod rpc;
-mod telemetry;
 mod signing;
 mod sink;
 mod store;
+mod telemetry;
 
 pub use console::Console;
 pub use policy::Policy;
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
-pub use telemetry::{Metrics, Traces};
 pub use signing::Signing;
 pub use sink::{Sink, SinkKind};
 pub use store::Store;
+pub use telemetry::{Metrics, Traces};
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -125,8 +125,10 @@ impl TryFrom<String> for DelayMin {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let ms = parse_duration(&text).map(|seconds| u64::from(seconds) * 1_000).filter(|ms| *ms <= DESTROY_DELAY_MAX_MS);
-        ms.map(|ms| Self { ms }).ok_or("`destroy_delay_min` must be a duration of at most 30 days, such as \"24h\" or \"7d\"")
+        let ms =
+            parse_duration(&text).map(|seconds| u64::from(seconds) * 1_000).filter(|ms| *ms <= DESTROY_DELAY_MAX_MS);
+        ms.map(|ms| Self { ms })
+            .ok_or("`destroy_delay_min` must be a duration of at most 30 days, such as \"24h\" or \"7d\"")
     }
 }
 
@@ -347,7 +349,8 @@ impl Log {
         let level = self.level.as_str();
         if !level.contains('=') && level.parse::<LevelFilter>().is_err() {
             bail!(
-                "`log.level` is `{level}`: use off, error, warn, info, debug or trace, or a filter such as `tally_node=debug`"
+                "`log.level` is `{level}`: use off, error, warn, info, debug or trace, or a filter such as \
+                 `tally_node=debug`"
             );
         }
         // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login,

@@ -3,24 +3,24 @@
 //! A login grants only read access. Every change is a message that the browser builds and a passkey signs. Each node
 //! verifies it like a message signed by any other key.
 
-mod response;
 mod drafts;
 mod files;
 mod http;
 mod listen;
-mod search;
 mod nodes;
+mod pending;
+mod response;
 mod rules;
+mod search;
 mod sessions;
 mod webauthn;
-mod pending;
 
 pub use listen::{check, serve};
 
 use crate::node::Node;
-use response::{ApiResult, ApiError, parse_body};
+use response::{ApiError, ApiResult, parse_body};
 use serde_json::json;
-use sessions::{Sessions, ConsoleUser};
+use sessions::{ConsoleUser, Sessions};
 use std::sync::Arc;
 
 /// The console of one node.

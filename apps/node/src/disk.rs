@@ -10,7 +10,7 @@ use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_audit::merkle::leaf_hash;
-use tally_domain::ports::store::{WriteBatch, Store, StoreError, Write};
+use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_domain::restored::LastLogEntry;
 use tally_domain::{Reason, Refusal};
 
@@ -65,7 +65,8 @@ pub async fn write(node: &Node, mut batch: WriteBatch) -> Result<(), CommitError
     failpoint.crash_if_set(Moment::Before);
     failpoint.check_disk_space().map_err(CommitError::Store)?;
     // Stops sessions that were already open when this node found that it was restored from an older copy.
-    let is_binding = |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
+    let is_binding =
+        |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
     if batch.writes.iter().any(is_binding) && node.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }

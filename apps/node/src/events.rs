@@ -3,11 +3,11 @@
 //! The node never waits for a sink. Each sink has a low-priority thread, and reads the log over a store connection that
 //! requests do not use. If a sink is unreachable for a week, its cursor simply does not advance.
 
+mod address_filter;
 mod http;
 mod log;
 mod nats;
 mod publisher;
-mod address_filter;
 pub mod settings;
 
 pub use log::{NodeLog, check_tenants, position, reader};
@@ -51,7 +51,8 @@ async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Sett
     let node = node.clone();
     let one = move |sink: &Sink| {
         let settings = Settings::read(sink, node.name())?;
-        let describe = |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
+        let describe =
+            |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
         let start_position = start_position(&node, &settings).map_err(describe);
         Ok((settings, start_position))
     };

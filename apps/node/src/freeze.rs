@@ -5,9 +5,9 @@ pub mod gossip;
 
 use crate::disk::commit;
 use crate::freeze::gossip::{announce_to, announce_to_all};
-use crate::pipeline::{self, Admitted, Call, Request, RunningRequest, ActionLock, Work, majority};
 use crate::node::freezes::{FreezeItem, decode_stored};
 use crate::node::{Node, now};
+use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority};
 use crate::request;
 use crate::request::tenants;
 use crate::request::tenants::{may_take, owner};
@@ -92,7 +92,8 @@ fn check_capacity(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Ref
     if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::in_roster(node.bundle().roster())) {
         return Ok(());
     }
-    let detail = "this node's remaining capacity for key freezes is reserved for other tenants; lift some freezes, or ask another node";
+    let detail = "this node's remaining capacity for key freezes is reserved for other tenants; lift some freezes, \
+         or ask another node";
     Err(Refusal::new(Reason::Overloaded).with("detail", detail))
 }
 
@@ -146,16 +147,21 @@ impl Work for UnfreezeWork {
         let request_vote = |peer| async move {
             // A peer signs only for freezes that it knows.
             announce_to(node, &peer).await;
-            let response = node.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
+            let response =
+                node.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
             Ok(response.await?.statement)
         };
         let statements = majority::collect(node, own, request_vote, |statement, roster| {
-            Unfreeze::verify(statement, roster).ok().and_then(|(by, peer_vote)| started.matches(&peer_vote).then_some(by))
+            Unfreeze::verify(statement, roster)
+                .ok()
+                .and_then(|(by, peer_vote)| started.matches(&peer_vote).then_some(by))
         });
         let certificate = UnfreezeCertificate { votes: statements.await? };
         let unfreeze = certificate.verify(node.bundle().roster()).map_err(|_| Reason::Bug)?;
         let _learning = node.freezes.write_lock().await;
-        running.complete(unfreeze_batch(&unfreeze, &certificate, &node.boot, now()), certificate.encode_to_vec()).await?;
+        running
+            .complete(unfreeze_batch(&unfreeze, &certificate, &node.boot, now()), certificate.encode_to_vec())
+            .await?;
         tracing::warn!(scope = %started.operation().scope, freezes = unfreeze.lifts.len(), "freezes are lifted at a client's request");
         node.freezes.record_unfreeze(&unfreeze, certificate.clone());
         Ok((certificate, started.rule().to_owned()))

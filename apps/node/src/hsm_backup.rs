@@ -2,10 +2,10 @@
 //! `make` creates keys with a wrapped backup copy, `keeper` writes the files, and `status` reports what is backed up.
 //! Without `[recovery]`, no request waits for a backup.
 
-mod writer;
 pub mod create;
 pub mod restore;
 mod status;
+mod writer;
 
 pub use writer::maintain;
 
@@ -14,7 +14,7 @@ use crate::node::Node;
 use std::time::Duration;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::hsm_backup::BackupWrite;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{KeyName, Reason, Refusal};
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second limit of a card
@@ -41,7 +41,9 @@ pub async fn wait_until_saved(node: &Node, key: &KeyName) -> Result<(), Refusal>
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
 pub async fn wait_until_verified(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
-    if node.backups.target().is_some() && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified) {
+    if node.backups.target().is_some()
+        && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified)
+    {
         node.check_owner()?;
         return wait_until_saved(node, kek).await;
     }

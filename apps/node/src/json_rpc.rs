@@ -2,9 +2,9 @@
 //! operator configures. These are handled like any other intents, and the nodes do not rely on any decision made here.
 
 mod account;
-mod execute;
 mod call;
 mod error;
+mod execute;
 mod http;
 pub(crate) mod key;
 mod message;

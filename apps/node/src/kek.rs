@@ -4,16 +4,16 @@ pub mod maintain;
 pub mod wrap;
 
 use crate::hsm_backup;
-use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, fresh_rng, now};
+use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::wire::reply;
 use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::hsm::{HsmError, KekId, GeneratedKek};
+use tally_domain::ports::hsm::{GeneratedKek, HsmError, KekId};
 use tally_domain::{Action, Intent, KekVersion, KeyName, Reason, Refusal};
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::kek::{PlannedKekChange, KekView, KekPlan, admit_change_kek, new_version};
+use tally_signer::kek::{KekPlan, KekView, PlannedKekChange, admit_change_kek, new_version};
 use tally_signer::request::ClearedPermit;
 
 /// Maximum attempts to generate a key in the HSM. An attempt that timed out may have left a key behind. That key has

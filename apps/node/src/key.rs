@@ -1,18 +1,18 @@
 //! Creates keys. A threshold key exists only if all signers of the roster admit the request, generate the key and
 //! certify it. `hsm` creates HSM keys. `join` takes part in a key generation that another node leads.
 
-pub mod retirement;
+pub mod encode;
 pub mod erase;
 pub mod hsm;
 pub mod join;
 pub mod names;
+pub mod retirement;
 pub mod shares;
-pub mod encode;
 
 use crate::backup;
 use crate::disk::commit;
-use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::log::history;
+use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::sign::drive::{FailedSession, deliver, drive};
 use crate::timings::timings;
 use crate::wire;
@@ -30,7 +30,7 @@ use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, admit_create};
-use tally_signer::keygen_session::{CreatedKey, KeygenSession, KeygenInputs, activate_batch};
+use tally_signer::keygen_session::{CreatedKey, KeygenInputs, KeygenSession, activate_batch};
 use tally_signer::session::{Members, SessionError};
 
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
@@ -79,7 +79,12 @@ impl Work for CreateKey {
         Ok(Some((held, history::permitting_rule(node, &intent.tenant, intent.request_id)?)))
     }
 
-    async fn work(self, node: &Arc<Node>, started: ClearedPermit<Self::Operation>, _: &RunningRequest) -> Result<Self::Response, Refusal> {
+    async fn work(
+        self,
+        node: &Arc<Node>,
+        started: ClearedPermit<Self::Operation>,
+        _: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
         let rule = started.rule().to_owned();
         Ok((lead(node, started).await?, rule))
     }
@@ -104,8 +109,7 @@ async fn lead(node: &Arc<Node>, permit: ClearedPermit<KeySpec>) -> Result<KeyEnt
         node.peers.call(peer, |mut p| async move { p.propose_key(request).await })
     }))
     .await;
-    let has_joined =
-        |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
+    let has_joined = |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
     if !responses.iter().all(has_joined) {
         // Dismiss the peers that joined. They would otherwise hold the request until it times out, and reject a retry.
         let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
@@ -196,7 +200,11 @@ pub async fn participate(
 ///
 /// # Errors
 /// `KEY_EXISTS` when another request created it.
-pub fn certificate_for(node: &Node, opened: &VerifiedIntent, held: &KeyEntry) -> Result<v1::ProposeKeyResponse, Refusal> {
+pub fn certificate_for(
+    node: &Node,
+    opened: &VerifiedIntent,
+    held: &KeyEntry,
+) -> Result<v1::ProposeKeyResponse, Refusal> {
     let intent = opened.intent();
     if (&held.record.tenant, held.record.request_id) != (&intent.tenant, intent.request_id) {
         return Err(Reason::KeyExists.into());
@@ -204,13 +212,16 @@ pub fn certificate_for(node: &Node, opened: &VerifiedIntent, held: &KeyEntry) ->
     let row = node.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
-    Ok(v1::ProposeKeyResponse { certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect() })
+    Ok(v1::ProposeKeyResponse {
+        certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
+    })
 }
 
 /// Activates a pending key with a peer's quorum certificate, which proves that all nodes have signed the record.
 async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<KeyEntry, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
-    let record: KeyRecord = node.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
+    let record: KeyRecord =
+        node.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
     let row = node.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
         return Err(bad());

@@ -22,25 +22,25 @@ mod hsm_backup;
 mod json_rpc;
 mod kek;
 mod key;
-mod pipeline;
 mod limits;
 mod log;
 mod net;
 mod node;
 mod peers;
+mod pipeline;
 mod randomness;
 mod request;
 mod sign;
+mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timings;
 mod vault;
-mod telemetry;
 mod wire;
 
 pub use boot::memory::{prevent_swapping, swap_risk};
-pub use boot::store_move::{Destination, MoveReport, move_store};
 pub use boot::restore::{RestoreReport, request_restore, restore};
+pub use boot::store_move::{Destination, MoveReport, move_store};
 pub use boot::{accept_restore, check_config, init_identity, lift_ban, load_bundle, needs_restart, run};
 pub use bundle::consents::{accept_change, withdraw_change};
 pub use key::shares::repair::{accept_repair, withdraw_repair};

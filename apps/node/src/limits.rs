@@ -9,17 +9,17 @@ use crate::node::sessions::Inbound;
 use crate::node::{Node, fresh_rng, now};
 use crate::wire;
 use std::sync::Arc;
-use tally_domain::reservation::{Claimant, BucketLedger};
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
-use tally_domain::{Charge, Reservations, Digest, Interval, BucketId, NodeName, Refusal, UnixMillis};
+use tally_domain::reservation::{BucketLedger, Claimant};
+use tally_domain::{BucketId, Charge, Digest, Interval, NodeName, Refusal, Reservations, UnixMillis};
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
 use tally_proto::v1;
 use tally_signer::admit::{Permit, SignRequest};
-use tally_signer::reservations::buckets::{self, LimitBuckets};
-use tally_signer::reservations::{BucketConflict, HomeWork, BudgetExhausted, FreeBudget, BudgetSearch};
 use tally_signer::lead::{NoVote, read_vote};
 use tally_signer::member::VoteOutcome;
+use tally_signer::reservations::buckets::{self, LimitBuckets};
+use tally_signer::reservations::{BucketConflict, BudgetExhausted, BudgetSearch, FreeBudget, HomeWork};
 use tokio::sync::mpsc;
 
 /// The charges of a signature on the bundle's limits.
@@ -73,7 +73,12 @@ pub fn find_budget(
 ///
 /// # Errors
 /// `STORAGE`.
-pub fn refuse_exhausted(node: &Node, holder: &Claimant, charges: &[Charge], full: BudgetExhausted) -> Result<Refusal, Refusal> {
+pub fn refuse_exhausted(
+    node: &Node,
+    holder: &Claimant,
+    charges: &[Charge],
+    full: BudgetExhausted,
+) -> Result<Refusal, Refusal> {
     buckets::exhausted_refusal(node, holder, charges, full, now())
 }
 
@@ -81,7 +86,11 @@ pub fn refuse_exhausted(node: &Node, holder: &Claimant, charges: &[Charge], full
 ///
 /// # Errors
 /// As [`buckets::in_the_way`].
-pub fn conflicts_of(node: &Node, holder: &Claimant, reservations: &Reservations) -> Result<Vec<BucketConflict>, Refusal> {
+pub fn conflicts_of(
+    node: &Node,
+    holder: &Claimant,
+    reservations: &Reservations,
+) -> Result<Vec<BucketConflict>, Refusal> {
     buckets::find_conflicts(node, holder, Some(reservations))
 }
 
@@ -97,7 +106,12 @@ pub fn vote_request(node: &Node, envelope: &Envelope, approvals: &[Envelope], vo
 }
 
 /// Asks voters, each in a task of its own; their answers arrive in `inbox`.
-pub fn request_votes(node: &Arc<Node>, inbox: &mpsc::Sender<Inbound>, voters: Vec<NodeName>, request: &v1::VoteRequest) {
+pub fn request_votes(
+    node: &Arc<Node>,
+    inbox: &mpsc::Sender<Inbound>,
+    voters: Vec<NodeName>,
+    request: &v1::VoteRequest,
+) {
     for voter in voters {
         let (node, inbox, request) = (node.clone(), inbox.clone(), request.clone());
         tokio::spawn(async move {

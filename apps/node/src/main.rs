@@ -166,7 +166,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
         tracing::error!(place, "panic");
     }));
-    let Args { init: false, accept_restore: None, lift_ban: None, .. } = args else { return run_offline_command(args, &config) };
+    let Args { init: false, accept_restore: None, lift_ban: None, .. } = args else {
+        return run_offline_command(args, &config);
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_stack_size(THREAD_STACK_BYTES)
@@ -276,7 +278,8 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
         let (key, peer) = (key_name(key)?, node_name(peer)?);
         tally_node::lift_ban(config, &key, &peer)?;
         return print_line(&format!(
-            "{peer} is no longer banned for key {key} at this node. If it did cheat, it can resume its attack: freeze the key before this node starts, and run `tally key refresh {key}` before it signs again"
+            "{peer} is no longer banned for key {key} at this node. If it did cheat, it can resume its attack: \
+             freeze the key before this node starts, and run `tally key refresh {key}` before it signs again"
         ));
     }
     Ok(())

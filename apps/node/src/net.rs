@@ -1,22 +1,22 @@
 //! Networking: TLS, caller identification (`caller`), links to the other nodes (`links`) and admission control
 //! (`load`).
 
-pub mod caller;
 pub mod call_metrics;
+pub mod caller;
+mod coalesce;
 pub mod connections;
+pub mod cpu_burst;
 pub mod deadline;
 mod dial;
 pub mod expiry;
+pub mod forwarded_caller;
 pub mod gate;
-mod coalesce;
 pub mod links;
 pub mod load;
 pub mod owner;
 pub mod relay;
 pub mod tls;
-pub mod cpu_burst;
 pub mod typed_errors;
-pub mod forwarded_caller;
 
 /// Completes when the node receives a signal to stop.
 pub async fn stop_signal() {

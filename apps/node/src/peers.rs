@@ -10,10 +10,10 @@
 
 pub mod bans;
 pub mod epochs;
-mod rollback;
-pub mod state_sync;
 pub mod retirements;
+mod rollback;
 pub mod shares;
+pub mod state_sync;
 
 use crate::bundle;
 use crate::disk::commit;
@@ -28,7 +28,7 @@ use std::sync::atomic::Ordering;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{PeerHead, WriteBatch, Write};
+use tally_domain::ports::store::{PeerHead, Write, WriteBatch};
 use tally_domain::{Edition, NodeName, Reason, Refusal, UnixMillis};
 use tally_proto::v1;
 use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
@@ -108,9 +108,11 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
                 node.fences.with_peer(peer, |state| state.refuses = true);
                 update_fenced_state(node, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
-                tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's operator can accept this node with `tallyd --accept-restore`");
+                tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's \
+                     operator can accept this node with `tallyd --accept-restore`");
             } else if refusal.reason == Reason::UnknownNode {
-                tracing::warn!(peer = %peer, "the peer does not know this machine's keys: the bundle that lists it is not active there yet, or another machine has replaced it");
+                tracing::warn!(peer = %peer, "the peer does not know this machine's keys: the bundle that lists it \
+                     is not active there yet, or another machine has replaced it");
             }
             return Ok(FollowUp::None);
         }
@@ -130,7 +132,8 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
         check_heartbeat(node, peer, response.greeting).await?;
         retirements::fetch_if_changed(node, peer, &response.key_ends).await;
     } else if node.check_not_fenced().is_ok() {
-        tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has lost no signed state; the peer's operator can accept it");
+        tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has \
+             lost no signed state; the peer's operator can accept it");
     }
     Ok(if lost_more || peer_seen.is_some_and(|size| size != seen && seen == 0) {
         FollowUp::SendAgain
@@ -176,7 +179,8 @@ pub async fn handle_heartbeat(
     let refusal = match checked {
         Ok(()) => String::new(),
         Err(refusal) => {
-            let has_evidence = seen.is_some() && node.fences.with_peer(peer, |state| state.record.signed != Default::default());
+            let has_evidence =
+                seen.is_some() && node.fences.with_peer(peer, |state| state.record.signed != Default::default());
             if !has_evidence || !matches!(refusal.reason, Reason::RolledBack | Reason::StaleIncarnation) {
                 return Err(refusal);
             }
@@ -223,7 +227,8 @@ async fn check_heartbeat(node: &Arc<Node>, peer: &NodeName, heartbeat: Option<v1
     if same_start.is_some_and(|l| heartbeat.sequence <= l.sequence) {
         return node.peers.check_fence(peer);
     }
-    let stored = store_heartbeat(node, peer, &VerifiedHeartbeat { cert: &cert, envelope, log, heartbeat: &heartbeat }).await;
+    let stored =
+        store_heartbeat(node, peer, &VerifiedHeartbeat { cert: &cert, envelope, log, heartbeat: &heartbeat }).await;
     if matches!(&stored, Err(refusal) if refusal.reason == Reason::StaleIncarnation) {
         return stored;
     }
@@ -266,8 +271,9 @@ async fn store_heartbeat(node: &Arc<Node>, peer: &NodeName, checked: &VerifiedHe
     let (earlier, proof) = (wire::starts_in(&heartbeat.earlier), heartbeat.proof.as_ref().map(wire::proof_in));
     let content = HeartbeatContent { cert, earlier: &earlier, log, proof: proof.as_ref() };
     let bundle = node.bundle();
-    let verdict =
-        node.fences.with_peer(peer, |state| state.record.evaluate(bundle.roster(), last_start, peer_head.as_ref(), &content));
+    let verdict = node
+        .fences
+        .with_peer(peer, |state| state.record.evaluate(bundle.roster(), last_start, peer_head.as_ref(), &content));
     let is_proven = match verdict {
         HeartbeatVerdict::Consistent => true,
         HeartbeatVerdict::Unproven => false,
@@ -310,7 +316,9 @@ async fn fence(node: &Node, peer: &NodeName, why: &str) -> Result<(), Refusal> {
     tracing::error!(peer = %peer, why, "the peer was restored from an older copy, and is fenced");
     // An earlier acceptance does not cover this restore.
     node.fences.with_peer(peer, |state| state.record.pending_acceptance.clear());
-    commit(node, WriteBatch { writes: vec![Write::FencePeer { node: peer.clone() }], log_entries: Vec::new() }).await.map(|_| ())
+    commit(node, WriteBatch { writes: vec![Write::FencePeer { node: peer.clone() }], log_entries: Vec::new() })
+        .await
+        .map(|_| ())
 }
 
 /// The longest log that a peer has shown, as this node has stored it.

@@ -3,11 +3,11 @@
 //! an admission function and its [`Work`].
 
 pub mod majority;
-mod verify;
 mod running;
+mod verify;
 
-pub use verify::{Call, Request};
 pub use running::RunningRequest;
+pub use verify::{Call, Request};
 
 use crate::approval;
 use crate::limits::home;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::{Intent, Reason, Refusal, SecretBytes};
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::request::{Operation, Permit, ClearedPermit};
+use tally_signer::request::{ClearedPermit, Operation, Permit};
 use tokio::sync::MutexGuard;
 
 /// The time limit of work that must not be cut off halfway.
@@ -140,7 +140,9 @@ async fn decide<W: Work>(
         // A follower's state may be stale, so the owner replica decides again.
         Err(refusal) if node.check_owner().is_err() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
-        Err(refusal) if may_need_approval => Err(approval::queue_or_refuse(node, opened, origin.clone(), refusal).await),
+        Err(refusal) if may_need_approval => {
+            Err(approval::queue_or_refuse(node, opened, origin.clone(), refusal).await)
+        }
         Err(refusal) => Err(decisions::log_refusal(node, opened, origin.clone(), refusal).await),
     }
 }

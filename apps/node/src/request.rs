@@ -1,11 +1,11 @@
 //! Steps shared by all kinds of request: verifying a signed intent, logging the decision, and looking up or storing the
 //! result.
 
-mod offload;
 pub mod auditors;
 mod clocks;
 pub mod content;
 pub mod decisions;
+mod offload;
 mod payload;
 mod results;
 pub mod tenants;
@@ -31,7 +31,11 @@ use tally_signer::recovery;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn verify_forwarded(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Origin) -> Result<VerifiedIntent, Refusal> {
+pub async fn verify_forwarded(
+    node: &Arc<Node>,
+    envelope: Option<v1::Envelope>,
+    origin: &Origin,
+) -> Result<VerifiedIntent, Refusal> {
     let envelope: Envelope = wire::envelope_in(envelope)?;
     match content::verify_with_content(node, envelope.clone(), origin).await {
         Ok(opened) => Ok(opened),
@@ -64,21 +68,28 @@ pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
     if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
         let mut peers = node.peers.by_reachability();
         peers.retain(|peer| node.peers.status(peer).reachable);
-        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, get_or_fetch_key(node, peer, name))))
-            .await;
+        join_all(
+            peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, get_or_fetch_key(node, peer, name))),
+        )
+        .await;
     }
 }
 
 /// The record and state of a key. A witness holds no shares and no records of its own: it asks the leader for the key's
 /// certificate, and checks it.
-pub async fn get_or_fetch_key(node: &Arc<Node>, leader: &NodeName, name: &KeyName) -> Option<(Arc<KeyRecord>, KeyState)> {
+pub async fn get_or_fetch_key(
+    node: &Arc<Node>,
+    leader: &NodeName,
+    name: &KeyName,
+) -> Option<(Arc<KeyRecord>, KeyState)> {
     if let Some(held) = node.keys.get(name) {
         return Some((held.record, held.state));
     }
     let request = v1::FetchKeyRequest { name: name.to_string() };
     let response = node.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
     let certificate = wire::key_certificate_in(response.certificate);
-    let opened = node.vouchers.verify(node.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
+    let opened =
+        node.vouchers.verify(node.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
     let record = opened.ok()??;
     (record.name == *name).then(|| {
         let held = node.keys.put_if_absent(record);

@@ -11,7 +11,7 @@ pub mod pending_checks;
 pub mod presign;
 
 use crate::node::Node;
-use crate::request::{offload_if, decisions};
+use crate::request::{decisions, offload_if};
 use host::NodeHost;
 use std::sync::Arc;
 use std::time::Duration;

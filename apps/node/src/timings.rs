@@ -1,8 +1,8 @@
 //! The periods of background tasks, and the short timeouts after which a node stops waiting for a slow peer.
 //!
 //! They are in one place because tests change them together. Tests run background tasks more often, so that they do not
-//! wait for timers. They also wait longer for peers, so that a busy machine is not mistaken for a hung node. Only a debug
-//! build can use the test values. Timeouts that tests never change are constants beside the code that uses them.
+//! wait for timers. They also wait longer for peers, so that a busy machine is not mistaken for a hung node. Only a
+//! debug build can use the test values. Timeouts that tests never change are constants beside the code that uses them.
 
 use std::time::Duration;
 

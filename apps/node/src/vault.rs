@@ -2,18 +2,18 @@
 //! domains (`domain`), and background work on their keys (`maintain`).
 
 pub mod call;
+mod create_keys;
 pub mod domain;
 pub mod issue;
 mod maintain;
-mod create_keys;
 mod rows;
 pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use create_keys::{first_keys, new_data_key, new_index_key, new_kek};
 pub use maintain::{destroy_marked_keys, retire_index, rewrap, rotations, run_maintenance};
-pub use create_keys::{new_kek, first_keys, new_data_key, new_index_key};
-pub use rows::{DecryptedRow, fingerprints, decrypt, encrypt};
+pub use rows::{DecryptedRow, decrypt, encrypt, fingerprints};
 
 use crate::node::Node;
 use crate::node::vaults::LoadedDomain;
@@ -60,7 +60,8 @@ pub fn revealed_bytes(pan: Pan, form: Form) -> SecretBytes {
     }
 }
 
-/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a later call succeeds.
+/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a
+/// later call succeeds.
 pub async fn scrub_wal(node: &Arc<Node>) {
     let store = node.vaults.store.clone();
     match tokio::task::spawn_blocking(move || store.purge_wal()).await {

@@ -14,12 +14,17 @@ use tally_mpc::{
     Keygen, KeygenOutput, Offline, Outgoing, Progress, Protocol, Reshare, ResharePlan, SessionContext, SessionId,
     SignInput,
 };
-use tally_recovery::{Backup, Kind, Decryptor, RecoveryKey, share};
+use tally_recovery::{Backup, Decryptor, Kind, RecoveryKey, share};
 
 const NAME: &str = "canary";
 
 /// Runs the rehearsal in `sandbox`, and returns a description of the key that signed.
-pub fn rehearse(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
+pub fn rehearse(
+    scheme: Scheme,
+    sandbox: &BackupDir,
+    key: &RecoveryKey,
+    decryptor: &dyn Decryptor,
+) -> anyhow::Result<String> {
     let record = generate_key(scheme, sandbox, key)?;
     let mut restored = BTreeMap::new();
     for (party, node) in record.threshold.parties().zip(&record.participants).take(record.threshold.t().into()) {
@@ -58,7 +63,8 @@ fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyho
     };
     let id = session(Protocol::Keygen, &record);
     let start = |me| Ok(Keygen::start(scheme, threshold, me, id, &mut rand::rng())?);
-    let outputs = run(threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes, &mut rand::rng()))?;
+    let outputs =
+        run(threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes, &mut rand::rng()))?;
     for (party, KeygenOutput { share, public_key, public_shares, chain_code, transcript }) in outputs {
         record = KeyRecord { public_key, public_shares, chain_code, transcript, ..record };
         let draft = share::draft(&record, record.node(party).context("a party has no name")?, share.bare().scalar());

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_medium::BackupDir;
 use tally_mpc::BareShare;
-use tally_recovery::{Backup, Kind, Label, Decryptor, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Backup, Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
 
 /// Decrypts a share, and checks it against the public share in its record.
 pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareShare, RecoveryError> {
@@ -25,7 +25,8 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
     }
     backup.open(decryptor)?;
     if *kind == Kind::Certificate {
-        let (record, KeyCertificate { signed_records: statements }) = (share::record(backup)?, share::certificate(backup)?);
+        let (record, KeyCertificate { signed_records: statements }) =
+            (share::record(backup)?, share::certificate(backup)?);
         let signed = statements.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
         ensure!(signed.count() == record.participants.len(), RecoveryError::Damaged { field: "certificate" });
         return Ok(format!("the quorum certificate of `{name}`, epoch {version}, matches its key record"));
@@ -41,7 +42,8 @@ pub fn backups_of_kind(backup_dir: &BackupDir, kind: Kind) -> anyhow::Result<imp
 
 /// For each public key, the latest record that has a file of this kind.
 pub fn latest_records(backup_dir: &BackupDir, kind: Kind) -> anyhow::Result<BTreeMap<Vec<u8>, KeyRecord>> {
-    let mut records: Vec<_> = backups_of_kind(backup_dir, kind)?.filter_map(|backup| share::record(&backup).ok()).collect();
+    let mut records: Vec<_> =
+        backups_of_kind(backup_dir, kind)?.filter_map(|backup| share::record(&backup).ok()).collect();
     records.sort_by_key(|record| record.epoch);
     Ok(records.into_iter().map(|record| (record.public_key.clone(), record)).collect())
 }
@@ -51,12 +53,17 @@ pub fn latest_records(backup_dir: &BackupDir, kind: Kind) -> anyhow::Result<BTre
 pub fn owner(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label, RecoveryKey)> {
     let given = custody.recovery_key.first().map(|file| tally_medium::read_key(file)).transpose()?;
     let backups = backup_dir.list()?.into_keys().filter_map(|file| backup_dir.read(&file).ok());
-    let is_candidate = |b: &Backup| b.label.kind != Kind::Grant && given.as_ref().is_none_or(|key| key.id() == b.recovery_key);
+    let is_candidate =
+        |b: &Backup| b.label.kind != Kind::Grant && given.as_ref().is_none_or(|key| key.id() == b.recovery_key);
     // Quorum certificates may have been copied here from other nodes.
     let is_own = |backup: &Backup| !matches!(backup.label.kind, Kind::Certificate | Kind::Retirement);
-    let newest = backups.filter(is_candidate).max_by_key(|backup| (is_own(backup), backup.created_at)).with_context(|| {
-        let under = if given.is_some() { " under that recovery key" } else { "" };
-        format!("{} has no backup{under}: specify one node's backup directory (`medium` in its configuration)", backup_dir.dir().display())
-    })?;
+    let newest =
+        backups.filter(is_candidate).max_by_key(|backup| (is_own(backup), backup.created_at)).with_context(|| {
+            let under = if given.is_some() { " under that recovery key" } else { "" };
+            format!(
+                "{} has no backup{under}: specify one node's backup directory (`medium` in its configuration)",
+                backup_dir.dir().display()
+            )
+        })?;
     Ok((newest.label, custody.key(newest.recovery_key, backup_dir)?))
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use tally_domain::{Digest, NodeName, SecretBytes};
 use tally_hsm_adapter::{OfflineHsm, read_pin_file};
 use tally_medium::BackupDir;
-use tally_recovery::{Decryptor, RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryShare, RecoveryError, RecoveryKey};
+use tally_recovery::{Decryptor, RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryError, RecoveryKey, RecoveryShare};
 use zeroize::Zeroizing;
 
 /// Erases the screen and its scrollback, so that the next custodian does not see a recovery share.
@@ -91,7 +91,8 @@ impl Custody {
             let part = read_recovery_share(file)?;
             // A recovery share that matches no key is checked against the first key, which produces the error.
             let at = keys.iter().position(|(_, key)| part.belongs_to(key.id())).unwrap_or(0);
-            let ((_, key), recovery_shares) = keys.get(at).zip(shares_by_key.get_mut(at)).context("there is no recovery key to unlock")?;
+            let ((_, key), recovery_shares) =
+                keys.get(at).zip(shares_by_key.get_mut(at)).context("there is no recovery key to unlock")?;
             key.check_recovery_share(&part, recovery_shares).with_context(|| file.display().to_string())?;
             recovery_shares.push(part);
         }
@@ -127,7 +128,8 @@ fn unlock(
 
 /// Reads a recovery share from a file.
 pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
-    let looks_like_share = RecoveryShare::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotARecoveryShare);
+    let looks_like_share =
+        RecoveryShare::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotARecoveryShare);
     ensure!(
         !looks_like_share || file.exists(),
         "specify a file name, never the recovery share itself; remove the share from the shell history"
@@ -137,7 +139,11 @@ pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
 }
 
 /// Prompts at the terminal until a valid recovery share is entered. Returns `None` after an empty line.
-pub fn prompt_for_share(custodian: &str, key: &RecoveryKey, earlier: &[RecoveryShare]) -> anyhow::Result<Option<RecoveryShare>> {
+pub fn prompt_for_share(
+    custodian: &str,
+    key: &RecoveryKey,
+    earlier: &[RecoveryShare],
+) -> anyhow::Result<Option<RecoveryShare>> {
     // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
     let mut terminal =

@@ -3,7 +3,7 @@
 
 use crate::custody::Custody;
 use crate::hsm_backups::HsmBackups;
-use crate::output::{CommandOutput, check_new, error_json, progress, error_text};
+use crate::output::{CommandOutput, check_new, error_json, error_text, progress};
 use crate::{canary, check, now};
 use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use tally_domain::{Digest, KeyName, Scheme, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{Kind, Label, Decryptor, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
 
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
@@ -71,22 +71,25 @@ impl Drill {
         self.report.iter().try_for_each(|file| check_new(file))?;
         let (backup_dir, mut report) = (BackupDir::at(&self.medium), Report::default());
         let (owner, key) = check::owner(&backup_dir, &self.custody)?;
-        let (earlier, read_error) = backup_dir.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));
-        let interrupted_ms = earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
+        let (earlier, read_error) =
+            backup_dir.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));
+        let interrupted_ms =
+            earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
         report.lines.push(format!("drill of {} in cluster {}, recovery key {}", owner.node, owner.cluster, key.id()));
         report.lines.extend(
             interrupted_ms.map(|ms| format!("the drill of {} was interrupted and does not count", UnixMillis(ms))),
         );
-        report
-            .lines
-            .extend(read_error.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")));
+        report.lines.extend(
+            read_error.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")),
+        );
         let earlier = earlier.unwrap_or_default();
         let mut receipt =
             Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..earlier };
         // A read-only backup directory is still drilled. The final output explains how to deliver the receipt.
         let _ = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
         // `--recovery-key` may point elsewhere, so check that the backup directory has its own copy of the file.
-        if key.shares_needed().is_some() && !backup_dir.recovery_key(key.id()).is_ok_and(|local_copy| local_copy == key) {
+        if key.shares_needed().is_some() && !backup_dir.recovery_key(key.id()).is_ok_and(|local_copy| local_copy == key)
+        {
             let file = RecoveryKey::file_name(key.id());
             report.add("recovery key", None, Err(RecoveryError::KeyFileMissing { file }.into()));
         }
@@ -102,10 +105,18 @@ impl Drill {
         }
         let Report { mut lines, checks, faults, former_key_faults: former_key, verified } = report;
         if faults == 0 {
-            lines.push(format!("passed: {} files decrypted, and a canary key of each scheme has signed", verified.len()));
+            lines.push(format!(
+                "passed: {} files decrypted, and a canary key of each scheme has signed",
+                verified.len()
+            ));
             let recovery_key = key.id().to_string();
-            receipt =
-                Receipt { outcome: Outcome::Passed, passed_ms: receipt.started_ms, recovery_key, proven: verified, ..receipt };
+            receipt = Receipt {
+                outcome: Outcome::Passed,
+                passed_ms: receipt.started_ms,
+                recovery_key,
+                proven: verified,
+                ..receipt
+            };
         } else {
             lines.push(format!("FAILED: {faults} of {} checks", checks.len()));
             receipt.outcome = Outcome::Failed;
@@ -119,9 +130,12 @@ impl Drill {
             "ok": faults == 0, "cluster": owner.cluster, "node": owner.node, "checks": checks,
             "stopped_drill_ms": interrupted_ms, "receipt_written": receipt_result.is_ok(),
         });
-        lines.extend(
-            receipt_result.err().map(|e| format!("{e}; to report the result to the node, copy the --report file to its backup directory as {RECEIPT_FILE}")),
-        );
+        lines.extend(receipt_result.err().map(|e| {
+            format!(
+                "{e}; to report the result to the node, copy the --report file to \
+                 its backup directory as {RECEIPT_FILE}"
+            )
+        }));
         let json = merged(serde_json::to_value(&receipt)?, more);
         self.report.iter().try_for_each(|file| tally_medium::write_new(file, format!("{json:#}\n").as_bytes()))?;
         Ok(CommandOutput { success: faults == 0, text: lines.join("\n"), json })
@@ -140,7 +154,9 @@ fn check_files(
     for (index, file) in names.keys().enumerate() {
         progress(&format!("{} of {}: {file}", index + 1, names.len()));
         match backup_dir.read(file) {
-            Ok(backup) if backup.label.node != owner.node => report.skip(file, backup.digest(), "the file belongs to another node"),
+            Ok(backup) if backup.label.node != owner.node => {
+                report.skip(file, backup.digest(), "the file belongs to another node")
+            }
             Ok(backup) if backup.recovery_key != decryptor.id() => {
                 report.skip(file, backup.digest(), "the file is encrypted to another recovery key");
             }
@@ -151,7 +167,8 @@ fn check_files(
             Err(error) => report.add(file, None, Err(error.into())),
         }
     }
-    let (certified, retired) = (check::latest_records(backup_dir, Kind::Certificate)?, check::latest_records(backup_dir, Kind::Retirement)?);
+    let (certified, retired) =
+        (check::latest_records(backup_dir, Kind::Certificate)?, check::latest_records(backup_dir, Kind::Retirement)?);
     for record in certified.values().filter(|record| !retired.contains_key(&record.public_key)) {
         if record.party(&owner.node).is_some() && !decrypted.contains(&share::label(Kind::Share, record, &owner.node)) {
             let missing = anyhow!(
@@ -163,8 +180,10 @@ fn check_files(
     }
     let known_keys: BTreeSet<_> =
         certified.values().chain(retired.values()).map(|record| &record.name).chain(abandoned).collect();
-    for name in
-        check::latest_records(backup_dir, Kind::Share)?.values().map(|record| &record.name).filter(|name| !known_keys.contains(name))
+    for name in check::latest_records(backup_dir, Kind::Share)?
+        .values()
+        .map(|record| &record.name)
+        .filter(|name| !known_keys.contains(name))
     {
         let missing = anyhow!(
             "the key's quorum certificate is required for a restore but is not here; if the key never became \

@@ -1,5 +1,5 @@
-//! `sign`: Ed25519 from a bare scalar. RFC 8032 hashes a seed into the scalar; a threshold key never had one, and wallets
-//! import only seeds. The signatures are ordinary ones.
+//! `sign`: Ed25519 from a bare scalar. RFC 8032 hashes a seed into the scalar; a threshold key never had one, and
+//! wallets import only seeds. The signatures are ordinary ones.
 
 use crate::output::CommandOutput;
 use anyhow::{Context as _, ensure};
@@ -40,7 +40,11 @@ impl Sign {
         PublicKey::from_threshold(&public_key)?.verify(&message, &signature)?;
         let (public_key, signature) = (hex::encode(public_key), hex::encode(signature));
         let text = format!("public key  {public_key}\nsignature   {signature}");
-        Ok(CommandOutput { success: true, text, json: json!({ "ok": true, "public_key": public_key, "signature": signature }) })
+        Ok(CommandOutput {
+            success: true,
+            text,
+            json: json!({ "ok": true, "public_key": public_key, "signature": signature }),
+        })
     }
 
     fn scalar(&self) -> anyhow::Result<Zeroizing<Scalar>> {
@@ -54,7 +58,8 @@ impl Sign {
             read.map(|()| value).with_context(|| format!("it has no line `{name}` with 64 hex digits"))
         };
         let (root, chain_code) = (first_field("scalar")?, Digest(*first_field("chain-code")?));
-        let matches_public_key = public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first_field("public-key")?;
+        let matches_public_key =
+            public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first_field("public-key")?;
         ensure!(matches_public_key, "the scalar in the file does not match the public key");
         child(&*root, &chain_code, &self.path)
     }

@@ -121,7 +121,8 @@ impl Export {
             return Ok(latest);
         }
         let (key, ShareSet { record, shares }) = (self.key.clone(), incomplete.last().context("no backup was found")?);
-        let older = incomplete.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
+        let older =
+            incomplete.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
         for found in older.rev() {
             if let Some(node) = found.shares.keys().find(|node| !shares.contains_key(node)) {
                 let older = RecoveryError::OlderEpoch { key, found: found.record.epoch.0, current: record.epoch.0 };

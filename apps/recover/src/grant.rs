@@ -1,7 +1,7 @@
 //! `grant`: lets one new machine decrypt the files of one backup directory.
 
 use crate::custody::Custody;
-use crate::output::{CommandOutput, check_new, progress, error_text};
+use crate::output::{CommandOutput, check_new, error_text, progress};
 use crate::{check, now};
 use anyhow::ensure;
 use serde_json::json;
@@ -43,7 +43,10 @@ impl Grant {
         );
         let (Label { cluster, node, .. }, key) = check::owner(&backup_dir, &self.custody)?;
         let decryptor = self.custody.unlock_key(&node, &key)?;
-        let (certified, retired) = (check::latest_records(&backup_dir, Kind::Certificate)?, check::latest_records(&backup_dir, Kind::Retirement)?);
+        let (certified, retired) = (
+            check::latest_records(&backup_dir, Kind::Certificate)?,
+            check::latest_records(&backup_dir, Kind::Retirement)?,
+        );
         // The new machine gets no share that the old one had erased.
         let is_obsolete = |backup: &Backup| {
             share::record(backup).is_ok_and(|record| {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::hsm_backup::{self, Machine, Manifest, Reader};
-use tally_recovery::{Backup, Kind, Decryptor, RecoveryError};
+use tally_recovery::{Backup, Decryptor, Kind, RecoveryError};
 
 /// One node's HSM key backups under one recovery key.
 pub struct HsmBackups<'a> {
@@ -33,14 +33,17 @@ impl<'a> HsmBackups<'a> {
     /// Reads the manifests. Unreadable files count as missing.
     pub fn read(backup_dir: &'a BackupDir, node: &NodeName, decryptor: &'a dyn Decryptor) -> anyhow::Result<Self> {
         let (mut files, mut labels, mut manifests) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let is_ours =
-            |b: &Backup| hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == *node && b.recovery_key == decryptor.id();
+        let is_ours = |b: &Backup| {
+            hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == *node && b.recovery_key == decryptor.id()
+        };
         for file in backup_dir.list()?.into_keys() {
             let Some(backup) = backup_dir.read(&file).ok().filter(is_ours) else { continue };
             if backup.label.kind == Kind::Manifest {
                 manifests.push(Manifest::verify(&backup).context(file)?);
             } else {
-                labels.extend(KeyName::parse(&backup.label.name).map(|name| (name, backup.label.clone(), backup.created_at)));
+                labels.extend(
+                    KeyName::parse(&backup.label.name).map(|name| (name, backup.label.clone(), backup.created_at)),
+                );
                 files.insert(backup.digest(), file);
             }
         }
@@ -68,9 +71,12 @@ impl<'a> HsmBackups<'a> {
         let reader = Reader { find: &find, decryptor: self.decryptor };
         let key = reader.key(name, *file)?;
         hsm_backup::check_recovery_key(&key.image, self.decryptor.id())?;
-        let (summary, missing) =
-            (keys::verify_keys(&reader, &key).with_context(|| format!("`{name}`"))?, hsm_backup::keys_without_backup(&key.image));
-        let missing_note = if missing.is_empty() { String::new() } else { format!("; NOT backed up: {}", missing.join(", ")) };
+        let (summary, missing) = (
+            keys::verify_keys(&reader, &key).with_context(|| format!("`{name}`"))?,
+            hsm_backup::keys_without_backup(&key.image),
+        );
+        let missing_note =
+            if missing.is_empty() { String::new() } else { format!("; NOT backed up: {}", missing.join(", ")) };
         let text = format!("`{name}`: {summary}{missing_note}; signed at {created_at} by {}", machine.identity());
         let files = key.image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([*file]).collect();
         Ok(CheckResult { text, is_complete: missing.is_empty(), files })
@@ -79,7 +85,8 @@ impl<'a> HsmBackups<'a> {
 
 /// Checks the key that a file belongs to, or all keys for a manifest.
 pub fn verify(backup: &Backup, backup_dir: &BackupDir, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
-    let (mut backups, all) = (HsmBackups::read(backup_dir, &backup.label.node, decryptor)?, backup.label.kind == Kind::Manifest);
+    let (mut backups, all) =
+        (HsmBackups::read(backup_dir, &backup.label.node, decryptor)?, backup.label.kind == Kind::Manifest);
     let names = if all {
         // Check this manifest's own files, even if a later machine's files are also present.
         let (machine, Manifest { created_at, keys, .. }) = Manifest::verify(backup)?;

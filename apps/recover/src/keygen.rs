@@ -1,6 +1,6 @@
 //! `keygen` and `check-part`: the ceremony for one node's recovery key.
 
-use crate::custody::{HsmRecoveryKey, HsmArgs, prompt_for_share, read_recovery_share};
+use crate::custody::{HsmArgs, HsmRecoveryKey, prompt_for_share, read_recovery_share};
 use crate::output::{CommandOutput, check_new, progress};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use tally_domain::NodeName;
 use tally_hsm_adapter::OfflineHsm;
 use tally_medium::{read_key, write_new};
-use tally_recovery::{KeyBits, Decryptor, PrivateKey, RecoveryKey};
+use tally_recovery::{Decryptor, KeyBits, PrivateKey, RecoveryKey};
 use zeroize::Zeroizing;
 
 /// `tally-recover keygen`
@@ -48,11 +48,17 @@ impl Keygen {
         let bits = if self.development { KeyBits::Development } else { KeyBits::Production };
         progress("generating the RSA key; this takes a few seconds, or minutes on an HSM");
         let (key, custody_note) = match self.needed {
-            Some(needed) => (self.split(bits, needed)?, format!("any {needed} of {} recovery shares unlock it", self.part.len())),
+            Some(needed) => {
+                (self.split(bits, needed)?, format!("any {needed} of {} recovery shares unlock it", self.part.len()))
+            }
             None => (self.generate_in_hsm(bits)?, "the HSM holds its private key".into()),
         };
         write_new(&self.out, key.to_pem().as_bytes())?;
-        ensure!(read_key(&self.out)? == key, "{} differs from the data that was written: check the storage device", self.out.display());
+        ensure!(
+            read_key(&self.out)? == key,
+            "{} differs from the data that was written: check the storage device",
+            self.out.display()
+        );
         let (node, id, out) = (&self.node, key.id(), self.out.display());
         let text = format!(
             "recovery key {id} of {node}: RSA-{}; {custody_note}; a test decryption succeeded\n\
@@ -65,15 +71,19 @@ impl Keygen {
 
     fn split(&self, bits: KeyBits, needed: u8) -> anyhow::Result<RecoveryKey> {
         let count = u8::try_from(self.part.len()).unwrap_or(u8::MAX);
-        let (key, recovery_shares) = tally_recovery::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
+        let (key, recovery_shares) =
+            tally_recovery::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
         for (part, file) in recovery_shares.iter().zip(&self.part) {
             let (number, node, id) = (part.number(), &self.node, key.id());
-            let title =
-                format!("# Recovery share {number} of {count} for {node}; any {needed} decrypt its backups.\n# Recovery key {id}\n");
+            let title = format!(
+                "# Recovery share {number} of {count} for {node}; any {needed} decrypt its backups.\n# Recovery key {id}\n"
+            );
             write_new(file, &Zeroizing::new([title.as_bytes(), part.to_text()?.expose(), b"\n"].concat()))?;
         }
         let recovery_shares = self.part.iter().map(|file| read_recovery_share(file)).collect::<Result<Vec<_>, _>>()?;
-        recovery_shares.windows(needed.into()).try_for_each(|subset| test_decryption(&key, &tally_recovery::unlock(&key, subset)?))?;
+        recovery_shares
+            .windows(needed.into())
+            .try_for_each(|subset| test_decryption(&key, &tally_recovery::unlock(&key, subset)?))?;
         Ok(key)
     }
 

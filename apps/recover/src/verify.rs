@@ -1,7 +1,7 @@
 //! `verify`: decrypts and checks one backup, and answers yes or no.
 
 use crate::custody::Custody;
-use crate::output::{CommandOutput, error_json, folder_of, error_text};
+use crate::output::{CommandOutput, error_json, error_text, folder_of};
 use crate::{check, hsm_backups, wallet};
 use anyhow::{bail, ensure};
 use serde_json::json;
@@ -23,7 +23,11 @@ pub struct Verify {
 impl Verify {
     /// Verifies the backup.
     pub fn run(&self) -> CommandOutput {
-        let failure_output = |error| CommandOutput { success: false, text: format!("no: {}", error_text(&error)), json: error_json(&error) };
+        let failure_output = |error| CommandOutput {
+            success: false,
+            text: format!("no: {}", error_text(&error)),
+            json: error_json(&error),
+        };
         self.check().unwrap_or_else(failure_output)
     }
 
@@ -46,7 +50,10 @@ impl Verify {
         lines.extend(public_key.iter().map(|key| format!("  public key  {key}")));
         lines.extend(address.iter().map(|address| format!("  address     {address}")));
         if certified == Some(false) {
-            lines.push("The directory has no quorum certificate for this share: compare its epoch with `tally key show`.".into());
+            lines.push(
+                "The directory has no quorum certificate for this share: compare its epoch with `tally key show`."
+                    .into(),
+            );
         }
         let json = json!({
             "ok": true, "kind": kind.as_str(), "cluster": cluster, "node": node, "name": name, "version": version,

@@ -81,12 +81,14 @@ fn derivation(scheme: Scheme) -> &'static str {
     match scheme {
         Scheme::EcdsaSecp256k1 => "BIP-32 from the xprv at depth 0, with no hardened step; there is no seed phrase",
         Scheme::Taproot => {
-            "BIP-32 from the xprv at depth 0, with no hardened step, gives the internal key of BIP-341; there is no seed phrase"
+            "BIP-32 from the xprv at depth 0, with no hardened step, gives the internal key of BIP-341; there is no \
+             seed phrase"
         }
         Scheme::Ed25519 => {
-            "for each step, I = HMAC-SHA512(chain code, public key || index as 4 bytes big-endian); add I[0..32], little-endian, \
-             to the scalar; I[32..64] is the next chain code. The scalar is little-endian, not clamped, and NOT a seed: \
-             a wallet that takes it as one shows another address. Sign with `tally-recover sign`"
+            "for each step, I = HMAC-SHA512(chain code, public key || index as 4 bytes big-endian); add I[0..32], \
+             little-endian, to the scalar; I[32..64] is the next chain code. The scalar is little-endian, not \
+             clamped, and NOT a seed: a wallet that takes it as one shows another address. Sign with `tally-recover \
+             sign`"
         }
     }
 }

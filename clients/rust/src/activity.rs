@@ -1,10 +1,10 @@
 //! Searches, exports and reports, and reporting the outcome of a signed payment.
 
-use crate::response::{self, BadField, RequestInfo};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::liveness::ProbeTimeouts;
-use crate::timeouts::{Timeouts, READ};
+use crate::response::{self, BadField, RequestInfo};
+use crate::timeouts::{READ, Timeouts};
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;

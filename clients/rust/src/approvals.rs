@@ -1,9 +1,9 @@
 //! Requests that are pending approval, and submitting approvals and rejections.
 
-use crate::response::{self, PendingInfo};
 use crate::client::Client;
 use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
+use crate::response::{self, PendingInfo};
 use crate::timeouts::READ;
 use tally_domain::RequestId;
 use tally_domain::dsse::Envelope;

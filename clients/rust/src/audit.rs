@@ -35,8 +35,8 @@ impl Client {
         self.call(READ, v1::GetCheckpointRequest {}, send, read).await
     }
 
-    /// Passes the first `size` entries of the first endpoint's audit log to `on_entry`, in order and without gaps. There is
-    /// no retry or failover, because the logs of different nodes cannot be mixed.
+    /// Passes the first `size` entries of the first endpoint's audit log to `on_entry`, in order and without gaps.
+    /// There is no retry or failover, because the logs of different nodes cannot be mixed.
     ///
     /// # Errors
     /// [`ClientError`]. Some entries may already have been passed to `on_entry`.

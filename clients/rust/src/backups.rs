@@ -1,8 +1,8 @@
 //! The backup status that a node reports.
 
-use crate::response::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::response::BadField;
 use crate::timeouts::READ;
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_proto::v1;

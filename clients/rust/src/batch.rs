@@ -1,11 +1,11 @@
 //! Many signatures over one stream.
 
-use crate::response::{self, BadField, Signed};
 use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::params::SignedIntent;
 use crate::liveness::ProbeTimeouts;
+use crate::params::SignedIntent;
+use crate::response::{self, BadField, Signed};
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tally_domain::Reason;
@@ -73,7 +73,8 @@ impl Client {
         let sealed = sent.iter().filter_map(|at| intents.get(*at));
         let requests: Vec<_> = sealed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
         let mut service = SigningServiceClient::new(link.channel.clone());
-        let opened = self.await_response(link, ProbeTimeouts::DEFAULT, service.batch_sign(tokio_stream::iter(requests))).await?;
+        let opened =
+            self.await_response(link, ProbeTimeouts::DEFAULT, service.batch_sign(tokio_stream::iter(requests))).await?;
         let mut responses = opened.map_err(to_error)?.into_inner();
         loop {
             // Wait longer than usual. A node that is processing many requests is busy, and another node would have to
@@ -83,7 +84,9 @@ impl Client {
             let at = usize::try_from(response.index).ok().and_then(|index| sent.get(index));
             let at = *at.ok_or_else(|| link.invalid_field("index"))?;
             let outcome = match response.outcome {
-                Some(Outcome::Signed(signed)) => response::signed(signed).map_err(|BadField(field)| link.invalid_field(field)),
+                Some(Outcome::Signed(signed)) => {
+                    response::signed(signed).map_err(|BadField(field)| link.invalid_field(field))
+                }
                 Some(Outcome::Failure(failure)) => Err(failed(link, failure)),
                 None => Err(link.invalid_field("outcome")),
             };

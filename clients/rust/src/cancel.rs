@@ -1,8 +1,8 @@
 //! Cancelling a request.
 
-use crate::response::{self, RequestInfo};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::response::{self, RequestInfo};
 use crate::timeouts::READ;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::Envelope;

@@ -1,17 +1,17 @@
 //! The client: one method for each call, all with the same failover rules.
 
-use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::channel::{self, Link, TimedChannel};
 use crate::clock;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::expiry;
 use crate::homes::HomeCache;
+use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang};
 use crate::params::{RequestParams, SignedIntent};
 use crate::profile::Profile;
-use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang};
+use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::retry::{ATTEMPTS_MAX, RetryPlan};
-use crate::timeouts::{CREATE_KEY, Timeouts, READ, SIGN};
+use crate::timeouts::{CREATE_KEY, READ, SIGN, Timeouts};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId};
@@ -93,8 +93,9 @@ impl Client {
         Self { attempts_max: 1, ..self.clone() }
     }
 
-    /// A client that sends each call once to the endpoint at `index`, and waits for the answer until the call's deadline.
-    /// With [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung within a second.
+    /// A client that sends each call once to the endpoint at `index`, and waits for the answer until the call's
+    /// deadline. With [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung
+    /// within a second.
     pub fn pinned(&self, index: usize) -> Option<Self> {
         let one = self.only(index)?.once();
         Some(Self { all: one.links.clone().into(), ..one })

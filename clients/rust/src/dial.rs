@@ -44,8 +44,9 @@ impl Service<Uri> for Dialer {
             addresses.sort();
             let before = first.checked_rem(addresses.len()).unwrap_or_default();
             addresses.rotate_left(before);
-            let (last, others) =
-                addresses.split_last().ok_or_else(|| Error::new(ErrorKind::NotFound, "the host name resolves to no address"))?;
+            let (last, others) = addresses
+                .split_last()
+                .ok_or_else(|| Error::new(ErrorKind::NotFound, "the host name resolves to no address"))?;
             for address in others {
                 if let Ok(Ok(tcp)) = tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
                     return ready(tcp);

@@ -166,7 +166,8 @@ pub enum ClientError {
     },
     /// The connection could not be established, or was lost.
     #[error(
-        "{endpoint} cannot be reached ({what}); check that the node is running and that the profile's TLS certificates belong to the cluster"
+        "{endpoint} cannot be reached ({what}); check that the node is running and that the profile's TLS \
+         certificates belong to the cluster"
     )]
     Unreachable {
         /// The node's endpoint.
@@ -276,9 +277,11 @@ impl ClientError {
         match code {
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { endpoint },
             _ if broken => Self::Unreachable { endpoint, what: root_cause(status) },
-            Code::Unimplemented if status.message().is_empty() => {
-                Self::Status { endpoint, code, message: "the node's version does not support this call; update the node".into() }
-            }
+            Code::Unimplemented if status.message().is_empty() => Self::Status {
+                endpoint,
+                code,
+                message: "the node's version does not support this call; update the node".into(),
+            },
             _ => Self::Status { endpoint, code, message: status.message().to_owned() },
         }
     }

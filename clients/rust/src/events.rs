@@ -34,8 +34,8 @@ pub struct EventPage {
 }
 
 impl Client {
-    /// Passes the first endpoint's events to `on_page`, until `on_page` breaks or the query completes. There is only one
-    /// attempt, because cursors are specific to a node.
+    /// Passes the first endpoint's events to `on_page`, until `on_page` breaks or the query completes. There is only
+    /// one attempt, because cursors are specific to a node.
     ///
     /// # Errors
     /// [`ClientError`].

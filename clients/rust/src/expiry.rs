@@ -29,7 +29,8 @@ fn client_cert_problem(pem: &[u8], now: UnixMillis) -> Option<String> {
     let (begin, end) = (moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp()));
     if now < begin {
         return Some(format!(
-            "the profile's TLS certificate is not valid before {begin}, and this machine's clock shows {now}: set the clock if it is behind"
+            "the profile's TLS certificate is not valid before {begin}, and this machine's clock shows {now}: set \
+             the clock if it is behind"
         ));
     }
     (end < now).then(|| format!("the profile's TLS certificate expired at {end}: renew it for the same key"))
@@ -39,7 +40,9 @@ fn client_cert_problem(pem: &[u8], now: UnixMillis) -> Option<String> {
 fn node_cert_problem(message: &str, now: UnixMillis) -> Option<String> {
     let what = match message {
         _ if message.contains("certificate not valid yet") => "is not valid yet: set the clock if it is behind",
-        _ if message.contains("certificate expired") => "has expired: ask its operator to renew it, or set the clock if it is ahead",
+        _ if message.contains("certificate expired") => {
+            "has expired: ask its operator to renew it, or set the clock if it is ahead"
+        }
         _ => return None,
     };
     Some(format!("by this machine's clock, which shows {now}, the node's TLS certificate {what}"))
@@ -59,12 +62,15 @@ mod tests {
         let message = |now| client_cert_problem(cert.as_bytes(), now);
         let early = message(march.minus(420_000)).unwrap();
         assert!(
-            early.contains("not valid before 2026-03-01T00:00:00.000Z, and this machine's clock shows 2026-02-28T23:53")
+            early
+                .contains("not valid before 2026-03-01T00:00:00.000Z, and this machine's clock shows 2026-02-28T23:53")
         );
         assert_eq!(message(march), None);
         assert!(message(march.plus(40 * 86_400_000)).unwrap().contains("expired at 2026-04-01"));
         assert!(
-            node_cert_problem("invalid peer certificate: certificate not valid yet", march).unwrap().contains("if it is behind")
+            node_cert_problem("invalid peer certificate: certificate not valid yet", march)
+                .unwrap()
+                .contains("if it is behind")
         );
         assert_eq!(node_cert_problem("connection refused", march), None);
     }

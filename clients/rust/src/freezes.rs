@@ -1,9 +1,9 @@
 //! Imposes, lifts and lists freezes.
 
-use crate::response::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::params::SignedIntent;
+use crate::response::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::timeouts::{FREEZE, QUORUM_CALL, READ};
 use std::collections::BTreeSet;
 use tally_domain::{FreezeName, KeyName, NodeName};

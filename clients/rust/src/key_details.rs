@@ -1,8 +1,8 @@
 //! A key with the facts that [`KeyInfo`] has no field for.
 
-use crate::response::{self, BadField, KeyInfo};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::response::{self, BadField, KeyInfo};
 use crate::timeouts::READ;
 use tally_domain::KeyName;
 use tally_proto::v1;

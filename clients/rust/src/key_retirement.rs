@@ -1,9 +1,9 @@
 //! Retiring and destroying keys.
 
-use crate::response::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::params::SignedIntent;
+use crate::response::BadField;
 use crate::timeouts::QUORUM_CALL;
 use tally_domain::key::end::RetirementState;
 use tally_domain::{NodeName, Reason, RequestId};
@@ -41,8 +41,8 @@ impl RetiredKey {
 }
 
 impl Client {
-    /// Retires a key permanently: see [`crate::Order::retire_key`]. [`RetiredKey::missing`] lists the nodes that have not
-    /// confirmed it yet.
+    /// Retires a key permanently: see [`crate::Order::retire_key`]. [`RetiredKey::missing`] lists the nodes that have
+    /// not confirmed it yet.
     ///
     /// # Errors
     /// [`ClientError`]. After `APPROVALS_REQUIRED`, resend the same intent once it is approved.
@@ -52,8 +52,8 @@ impl Client {
         self.call(QUORUM_CALL, request, send, |r| retired_key(r.end)).await
     }
 
-    /// Destroys a retired key: see [`crate::Order::destroy_key`]. See [`RetiredKey::missing`] for nodes that may still hold
-    /// their part of it.
+    /// Destroys a retired key: see [`crate::Order::destroy_key`]. See [`RetiredKey::missing`] for nodes that may still
+    /// hold their part of it.
     ///
     /// # Errors
     /// As [`Client::retire_key`].

@@ -11,7 +11,6 @@
 //! intent. Sending it twice, to any nodes, produces at most one signature.
 
 mod activity;
-mod response;
 mod approvals;
 mod audit;
 mod backups;
@@ -30,10 +29,12 @@ mod homes;
 mod key_details;
 mod key_retirement;
 mod limits;
+mod liveness;
 mod params;
 mod policy;
 mod profile;
-mod liveness;
+mod renamed;
+mod response;
 mod retry;
 mod shares;
 mod streams;
@@ -46,16 +47,6 @@ mod witnesses;
 mod wrap;
 
 pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
-pub use response::{
-    ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo,
-    Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, ReportedBan,
-    LoggedApproval, HsmInfo, InterruptedCheckInfo, EvaluationInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner,
-    KeySigners, KeyUse, LatencyInfo, StateSyncInfo, LimitChargeInfo, LimitInfo, LimitsInfo, BucketInfo, ListedSignature,
-    NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo,
-    Proposed, QuorumInfo, ReplayCounts, ReplayedChange, ReplicasInfo, RequestInfo, RequestPage, RequestState, Revealed,
-    RotationInfo, ApprovalInfo, Signed, SinkInfo, StageInfo, BucketUsage, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Acknowledgements,
-    Unfrozen, Unwrapped, VetoedBundle, WorkInfo, Wrapped, WrappedBy, together,
-};
 pub use audit::LogCheckpoint;
 pub use backups::{BackupItem, BackupsInfo, OldBackup};
 pub use client::Client;
@@ -65,6 +56,18 @@ pub use key_details::KeyDetails;
 pub use key_retirement::{RetiredKey, RetirementAtNode};
 pub use params::{APPROVAL_TIME_MAX_MS, Draft, RequestParams, SignedIntent, VALIDITY_MS};
 pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
+pub use renamed::*;
+pub use response::{
+    Acknowledgements, ActiveRule, ApprovalInfo, BanInfo, BucketInfo, BucketUsage, CertificateInfo, ChangeInfo,
+    ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo, Deleted, DomainInfo, DomainKeyInfo, DoneBy,
+    EvaluationInfo, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, HsmInfo, InterruptedCheckInfo,
+    KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner, KeySigners, KeyUse, LatencyInfo, LimitChargeInfo,
+    LimitInfo, LimitsInfo, ListedSignature, LoggedApproval, NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo,
+    PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo, ReplayCounts, ReplayedChange,
+    ReplicasInfo, ReportedBan, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, Signed, SinkInfo,
+    StageInfo, StateSyncInfo, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Unfrozen, Unwrapped, VetoedBundle,
+    WorkInfo, Wrapped, WrappedBy, together,
+};
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;
 pub use streams::{CardRow, CardStream, GivenToken, MESSAGE_ROWS_MAX, Row, RowRefused, TokenStream};

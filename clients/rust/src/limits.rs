@@ -1,8 +1,8 @@
 //! Reports the usage of velocity limits.
 
-use crate::response::{self, LimitsInfo};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::response::{self, LimitsInfo};
 use crate::timeouts::READ;
 use tally_proto::v1;
 use tally_proto::v1::limit_service_client::LimitServiceClient;

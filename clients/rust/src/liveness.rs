@@ -23,7 +23,8 @@ pub(crate) struct ProbeTimeouts {
 impl ProbeTimeouts {
     /// The default. Signing and connecting each take tens of milliseconds. With a hung node, signing takes a second in
     /// total.
-    pub(crate) const DEFAULT: Self = Self { probe_after: Duration::from_millis(250), grace: Duration::from_millis(400) };
+    pub(crate) const DEFAULT: Self =
+        Self { probe_after: Duration::from_millis(250), grace: Duration::from_millis(400) };
 
     /// For freezes. The key can sign until it is frozen, and freezing at two nodes is harmless.
     pub(crate) const URGENT: Self = Self { probe_after: Duration::from_millis(50), grace: Duration::from_millis(150) };

@@ -40,7 +40,8 @@ const BACKDATE_MIN_MS: u64 = 2_000;
 const BACKDATE_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
 
 /// The error hint for a card number in text that is stored verbatim.
-pub(crate) const CARD_NUMBER_HINT: &str = "remove anything that looks like a card number, because this text is stored and logged verbatim";
+pub(crate) const CARD_NUMBER_HINT: &str =
+    "remove anything that looks like a card number, because this text is stored and logged verbatim";
 
 /// The parameters of a request, before it is signed as an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,22 +86,24 @@ impl RequestParams {
         Self::new(Action::Sign, key, ContentKind::Iso20022, Purpose::Transaction, file)
     }
 
-    /// A request to sign the key's inputs of a binary PSBT, version 0 or 2. [`RequestParams::path`] selects an account below
-    /// the key.
+    /// A request to sign the key's inputs of a binary PSBT, version 0 or 2. [`RequestParams::path`] selects an account
+    /// below the key.
     pub fn sign_psbt(key: KeyName, network: Network, psbt: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Psbt, Purpose::Transaction, psbt).on_chain(network.chain())
     }
 
-    /// A request to sign a message that proves control of the Bitcoin address at [`RequestParams::path`] (BIP-322, simple
-    /// form).
+    /// A request to sign a message that proves control of the Bitcoin address at [`RequestParams::path`] (BIP-322,
+    /// simple form).
     pub fn sign_bitcoin_message(key: KeyName, network: Network, message: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message).on_chain(network.chain())
+        Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message)
+            .on_chain(network.chain())
     }
 
     /// A request to sign a Solana transaction.
     pub fn sign_solana(key: KeyName, network: Network, transaction: &SolanaTransaction) -> Self {
         let content = transaction.to_bytes();
-        Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content).on_chain(network.chain())
+        Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content)
+            .on_chain(network.chain())
     }
 
     /// A request to sign an off-chain message that proves control of the Solana address at [`RequestParams::path`].
@@ -177,7 +180,8 @@ impl RequestParams {
     /// [`ClientError::Order`] if the domain's name is not a valid key name.
     pub fn create_domain(spec: &DomainSpec) -> Result<Self, ClientError> {
         let name = KeyName::parse(spec.domain.name.as_str());
-        let name = name.map_err(|_| ClientError::Order { field: "name", want: "it must follow the rules for key names" })?;
+        let name =
+            name.map_err(|_| ClientError::Order { field: "name", want: "it must follow the rules for key names" })?;
         Ok(Self::new(Action::CreateDomain, name, ContentKind::DomainSpec, Purpose::Tokenize, spec.to_bytes()))
     }
 
@@ -247,7 +251,8 @@ impl RequestParams {
     }
 
     fn for_scope(scope: &Scope, action: Action, kind: ContentKind, content: Vec<u8>) -> Result<Self, ClientError> {
-        let key = scope.intent_key().ok_or(ClientError::Order { field: "scope", want: "a key, or the whole cluster" })?;
+        let key =
+            scope.intent_key().ok_or(ClientError::Order { field: "scope", want: "a key, or the whole cluster" })?;
         Ok(Self::new(action, key, kind, Purpose::Message, content))
     }
 

@@ -1,14 +1,14 @@
 //! Proposes, activates and vetoes policy bundles, and queries their decisions on requests.
 
-use crate::response::{
-    self, BadField, ExplanationInfo, EvaluationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
-    VetoedBundle,
-};
 use crate::channel::TimedChannel;
 use crate::client::Client;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::params::SignedIntent;
+use crate::response::{
+    self, BadField, EvaluationInfo, ExplanationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
+    VetoedBundle,
+};
 use crate::timeouts::{QUORUM_CALL, READ, SIGN};
 use std::time::Duration;
 use tally_domain::{RequestId, UnixMillis};
@@ -131,7 +131,8 @@ impl Client {
         let opened = timeout(MESSAGE_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?;
         let mut parts = opened.map_err(status)?.into_inner();
         loop {
-            let part = timeout(MESSAGE_TIMEOUT, parts.message()).await.map_err(|_| link.deadline_error())?.map_err(status)?;
+            let part =
+                timeout(MESSAGE_TIMEOUT, parts.message()).await.map_err(|_| link.deadline_error())?.map_err(status)?;
             match part.and_then(|part| part.part) {
                 Some(Part::Change(change)) => {
                     on_change(response::replayed(change).map_err(|BadField(field)| link.invalid_field(field))?);

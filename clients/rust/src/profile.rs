@@ -133,7 +133,8 @@ impl Profile {
     /// # Errors
     /// [`ClientError::Order`] when the profile has none.
     pub(crate) fn intent_key(&self) -> Result<&SigningKey, ClientError> {
-        let want = "set `intent_key` in the profile; without it, a client can read and approve but cannot submit requests";
+        let want =
+            "set `intent_key` in the profile; without it, a client can read and approve but cannot submit requests";
         self.intent_key.as_ref().ok_or(ClientError::Order { field: "profile", want })
     }
 }

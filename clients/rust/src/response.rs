@@ -2,9 +2,8 @@
 
 mod approval;
 mod bundle;
-mod freeze;
 mod evaluation;
-mod state_sync;
+mod freeze;
 mod limit;
 mod load;
 mod node;
@@ -12,27 +11,27 @@ mod replicas;
 mod request;
 mod signers;
 mod sink;
+mod state_sync;
 mod token;
 mod wrap;
 
-pub use approval::{PathInfo, PendingInfo, ApprovalInfo};
-pub(crate) use approval::{pending, approvals};
+pub use approval::{ApprovalInfo, PathInfo, PendingInfo};
+pub(crate) use approval::{approvals, pending};
 pub use bundle::{ChangeInfo, NotActive, ProposalInfo, Proposed, VetoedBundle};
 pub(crate) use bundle::{history, proposal, proposed, vetoed};
-pub use freeze::{FreezeInfo, Frozen, Acknowledgements, Unfrozen};
-pub(crate) use freeze::{freezes, frozen, unfrozen};
 pub use evaluation::{
-    DecisionInfo, ExplanationInfo, LoggedApproval, EvaluationInfo, LimitChargeInfo, OutcomeInfo, ReplayCounts, ReplayedChange,
-    BucketUsage,
+    BucketUsage, DecisionInfo, EvaluationInfo, ExplanationInfo, LimitChargeInfo, LoggedApproval, OutcomeInfo,
+    ReplayCounts, ReplayedChange,
 };
-pub(crate) use evaluation::{counts, explanation, evaluation, replayed};
-pub use state_sync::{StateSyncInfo, SyncSourceInfo};
+pub(crate) use evaluation::{counts, evaluation, explanation, replayed};
+pub use freeze::{Acknowledgements, FreezeInfo, Frozen, Unfrozen};
+pub(crate) use freeze::{freezes, frozen, unfrozen};
 pub(crate) use limit::limits;
-pub use limit::{LimitInfo, LimitsInfo, BucketInfo, together};
+pub use limit::{BucketInfo, LimitInfo, LimitsInfo, together};
 pub use load::{KeyUse, PresignatureStock, StageInfo, WorkInfo};
 pub use node::{
-    ActiveRule, BanInfo, ReportedBan, HsmInfo, InterruptedCheckInfo, LatencyInfo, NodeInfo, PeerInfo, PolicyInfo,
-    QuorumInfo, Suspicions,
+    ActiveRule, BanInfo, HsmInfo, InterruptedCheckInfo, LatencyInfo, NodeInfo, PeerInfo, PolicyInfo, QuorumInfo,
+    ReportedBan, Suspicions,
 };
 pub(crate) use node::{node, policy};
 pub use replicas::{FollowerInfo, ReplicasInfo};
@@ -40,7 +39,10 @@ pub use request::{ListedSignature, RequestInfo, RequestPage, RequestState, Signe
 pub(crate) use request::{page, request, signed};
 pub use signers::{CertificateInfo, KeySigner, KeySigners};
 pub use sink::SinkInfo;
-pub use token::{Deleted, DomainInfo, DomainKeyInfo, DoneBy, FoundTokens, Revealed, RotationInfo, TokenInfo, Tokenized};
+pub use state_sync::{StateSyncInfo, SyncSourceInfo};
+pub use token::{
+    Deleted, DomainInfo, DomainKeyInfo, DoneBy, FoundTokens, Revealed, RotationInfo, TokenInfo, Tokenized,
+};
 pub(crate) use token::{deleted, domain, done_by, found, revealed, token, token_info, tokenized};
 pub use wrap::{ChangedKek, CreatedKek, DataKey, KekInfo, KekVersionInfo, Unwrapped, Wrapped, WrappedBy};
 pub(crate) use wrap::{changed_kek, created_kek, data_key, kek, rewrapped, unwrapped, wrapped};

@@ -67,8 +67,12 @@ impl RetryPlan {
             }
         };
         // Add jitter, but never retry earlier than the node requested.
-        let retry_after = std::mem::take(&mut self.retry_after).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
-        Some(Attempt { endpoint: attempts % self.endpoints, pause: if retry_after.is_zero() { pause } else { retry_after } })
+        let retry_after =
+            std::mem::take(&mut self.retry_after).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
+        Some(Attempt {
+            endpoint: attempts % self.endpoints,
+            pause: if retry_after.is_zero() { pause } else { retry_after },
+        })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Refreshing, repairing and resharing threshold keys.
 
-use crate::response::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::params::SignedIntent;
+use crate::response::BadField;
 use crate::timeouts::CREATE_KEY;
 use tally_domain::{Epoch, NodeName};
 use tally_proto::v1;

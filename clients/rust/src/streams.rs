@@ -1,12 +1,12 @@
 //! Streams for bulk tokenization and reveal. An open stream is never retried: rows that got a response are durable, and
 //! the caller must resubmit the others.
 
-use crate::response::token;
 use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::params::SignedIntent;
 use crate::liveness::ProbeTimeouts;
+use crate::params::SignedIntent;
+use crate::response::token;
 use std::time::Duration;
 use tally_domain::token::CardToken;
 use tally_domain::{Reason, SecretBytes, Subject};

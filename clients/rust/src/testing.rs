@@ -1,8 +1,8 @@
 //! Exposes this crate's decoders so that tests can feed them malformed input.
 
 use crate::ClientError;
-use crate::response::{self, BadField};
 use crate::profile::{self, ProfileError};
+use crate::response::{self, BadField};
 use prost::Message;
 use std::fmt::Debug;
 use std::path::Path;
@@ -35,7 +35,9 @@ pub const DECODERS: [(&str, Reader); 24] = [
     ("judgement", |b| decode(b, |j: v1::Judgement| response::evaluation(Some(j)))),
     ("explained", |b| decode(b, response::explanation)),
     ("replayed", |b| decode(b, response::replayed)),
-    ("limits", |b| decode(b, |r| response::limits(r).map(|info| (response::together(std::slice::from_ref(&info)), info)))),
+    ("limits", |b| {
+        decode(b, |r| response::limits(r).map(|info| (response::together(std::slice::from_ref(&info)), info)))
+    }),
     ("node", |b| decode(b, response::node)),
     ("policy", |b| decode(b, response::policy)),
     ("domain", |b| decode(b, |d: v1::TokenDomain| response::domain(Some(d)))),
@@ -48,7 +50,10 @@ pub const DECODERS: [(&str, Reader); 24] = [
     ("ended", |b| decode(b, |end: v1::KeyEnd| crate::key_retirement::retired_key(Some(end)))),
 ];
 
-fn decode<M: Message + Default, T: Debug>(bytes: &[u8], read: impl FnOnce(M) -> Result<T, BadField>) -> DecodedResponse {
+fn decode<M: Message + Default, T: Debug>(
+    bytes: &[u8],
+    read: impl FnOnce(M) -> Result<T, BadField>,
+) -> DecodedResponse {
     match M::decode(bytes).map(read) {
         Err(_) => DecodedResponse::NotProtobuf,
         Ok(Err(BadField(field))) => DecodedResponse::BadField(field),
@@ -65,8 +70,11 @@ pub fn status(code: i32, details: &[u8]) -> ClientError {
 /// Encodes status details as a node does: a reason code and an optional retry delay in seconds.
 pub fn status_details(reason: &str, seconds: Option<u64>) -> Vec<u8> {
     use tonic_types::{ErrorDetails, StatusExt as _};
-    let mut details =
-        ErrorDetails::with_error_info(reason, tally_domain::reason::ERROR_DOMAIN, [("rule".to_owned(), "r".to_owned())]);
+    let mut details = ErrorDetails::with_error_info(
+        reason,
+        tally_domain::reason::ERROR_DOMAIN,
+        [("rule".to_owned(), "r".to_owned())],
+    );
     if let Some(seconds) = seconds {
         details.set_retry_info(Some(std::time::Duration::from_secs(seconds)));
     }

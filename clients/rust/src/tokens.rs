@@ -1,15 +1,15 @@
 //! Calls on token domains, and the commitment that binds a card number to a request.
 
-use crate::response::{
-    Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found, revealed,
-    token_info, tokenized,
-};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::liveness::ProbeTimeouts;
 use crate::params::{CARD_NUMBER_HINT, SignedIntent};
 use crate::profile::Profile;
-use crate::liveness::ProbeTimeouts;
-use crate::timeouts::{CREATE_KEY, Timeouts, READ};
+use crate::response::{
+    Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found,
+    revealed, token_info, tokenized,
+};
+use crate::timeouts::{CREATE_KEY, READ, Timeouts};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes, Subject};
 use tally_proto::v1;
@@ -192,7 +192,11 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn delete_token(&self, intent: &SignedIntent, bound_subject: Option<&BoundCard>) -> Result<Deleted, ClientError> {
+    pub async fn delete_token(
+        &self,
+        intent: &SignedIntent,
+        bound_subject: Option<&BoundCard>,
+    ) -> Result<Deleted, ClientError> {
         let request = v1::DeleteTokenRequest {
             intent: Some(intent.to_wire()),
             salt: bound_subject.map(|bound_subject| bound_subject.salt.to_vec()).unwrap_or_default(),

@@ -1,9 +1,9 @@
 //! Streams changes to a tenant's requests.
 
-use crate::response::{self, BadField, RequestInfo};
 use crate::client::Client;
 use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
+use crate::response::{self, BadField, RequestInfo};
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tally_proto::v1;

@@ -1,15 +1,15 @@
 //! Calls on key-encryption keys (KEKs), and the commitment that binds a plaintext to a request.
 
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::liveness::ProbeTimeouts;
+use crate::params::{SignedIntent, random_request_id};
+use crate::profile::Profile;
 use crate::response::{
     self, ChangedKek, CreatedKek, DataKey, KekInfo, Unwrapped, Wrapped, changed_kek, created_kek, data_key, kek,
     unwrapped,
 };
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::params::{SignedIntent, random_request_id};
-use crate::profile::Profile;
-use crate::liveness::ProbeTimeouts;
-use crate::timeouts::{CREATE_KEY, Timeouts, READ};
+use crate::timeouts::{CREATE_KEY, READ, Timeouts};
 use tally_domain::digest::TaggedHash;
 use tally_domain::wrap::{SALT_BYTES, commitment};
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};

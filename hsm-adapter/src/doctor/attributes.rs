@@ -25,7 +25,11 @@ pub fn sealing(target: &Target<'_>, persistent: bool) -> Vec<Attribute> {
 }
 
 /// Returns the template attributes that the key does not match.
-pub fn mismatched_attributes(target: &Target<'_>, key: ObjectHandle, template: &[Attribute]) -> Result<Vec<String>, Fault> {
+pub fn mismatched_attributes(
+    target: &Target<'_>,
+    key: ObjectHandle,
+    template: &[Attribute],
+) -> Result<Vec<String>, Fault> {
     let types: Vec<_> = template.iter().map(Attribute::attribute_type).collect();
     let actual = target.call("C_GetAttributeValue", |s| s.get_attributes(key, &types))?;
     Ok(template.iter().filter(|expected| !actual.contains(expected)).map(|expected| format!("{expected:?}")).collect())
@@ -74,7 +78,8 @@ pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![if safe {
         new_finding(Verdict::Ok, what)
     } else {
-        new_finding(Verdict::Differs, what).with_advice("nothing: a node sets every attribute explicitly, but other programs may not")
+        new_finding(Verdict::Differs, what)
+            .with_advice("nothing: a node sets every attribute explicitly, but other programs may not")
     }])
 }
 
@@ -95,7 +100,8 @@ pub fn extractable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         (Attribute::Extractable(true), "a non-extractable key can be made extractable"),
         (Attribute::Sensitive(false), "a sensitive key can be made non-sensitive"),
     ] {
-        let changed = target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker)));
+        let changed =
+            target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker)));
         let copied = target.call_raw("C_CopyObject", |s| s.copy_object(key, std::slice::from_ref(&weaker)));
         if let Ok(copy) = copied {
             target.track(Ok(copy))?;
@@ -150,6 +156,8 @@ pub fn equal_ids(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![match second {
         Ok(_) => new_finding(Verdict::Differs, "two keys can have the same label and ID")
             .with_advice("nothing: a node checks for an existing key before it creates one, and rejects duplicates"),
-        Err(refused) => new_finding(Verdict::Ok, format!("a second key with the same id is refused ({})", refused.error)),
+        Err(refused) => {
+            new_finding(Verdict::Ok, format!("a second key with the same id is refused ({})", refused.error))
+        }
     }])
 }

@@ -9,8 +9,9 @@ use std::fmt::Write as _;
 pub fn file(observed: &BTreeMap<String, String>) -> Option<String> {
     let (manufacturer, model) = (observed.get("manufacturer")?, observed.get("model")?);
     let built_in = Profile::of(manufacturer, model).ok()?;
-    let mut text =
-        String::from("# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n");
+    let mut text = String::from(
+        "# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n",
+    );
     let string = |text: &str| toml::Value::from(text).to_string();
     let mut line = |key: &str, value: &str, note: &str| {
         let note = if note.is_empty() { String::new() } else { format!("   # {note}") };

@@ -3,14 +3,14 @@
 
 use super::capability;
 use super::target::Target;
-use super::{CHECKS, Check, Finding, DoctorParams, Report, Verdict, stored};
+use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, stored};
 use crate::config::{Config, Mode, Role};
+use crate::deadline::OpDeadline;
 use crate::fault::Fault;
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::module::Module;
 use crate::pin::read_pin_file;
 use crate::token::Pkcs11Token;
-use crate::deadline::OpDeadline;
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -182,7 +182,8 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
     let mut job = Job { order: params.clone(), label, from: 0 };
     let (mut findings, mut observed) = (Vec::new(), BTreeMap::new());
     while job.from < CHECKS.len() {
-        let mut child_run = ChildRun { findings: &mut findings, observed: &mut observed, check: None, calling: String::new() };
+        let mut child_run =
+            ChildRun { findings: &mut findings, observed: &mut observed, check: None, calling: String::new() };
         match child_run.run(&job, program)? {
             Some(next) => job.from = next,
             None => break,

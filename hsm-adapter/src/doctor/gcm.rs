@@ -30,14 +30,19 @@ pub fn iv_source(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     };
     target.record_capability("gcm_iv", value);
     let finding = new_finding(verdict, what);
-    Ok(vec![if iv_mode == GcmIv::Caller { finding } else { finding.with_advice("nothing, but KEKs on this HSM have no check values") }])
+    Ok(vec![if iv_mode == GcmIv::Caller {
+        finding
+    } else {
+        finding.with_advice("nothing, but KEKs on this HSM have no check values")
+    }])
 }
 
 pub fn size(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     target.call(CALLS, |s| selftest::largest_message(s, iv_mode))?;
     let key = target.aes(&usage())?;
-    let single_call = target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [7; 12], b"aad", &vec![1; SHARE_BYTES]));
+    let single_call =
+        target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [7; 12], b"aad", &vec![1; SHARE_BYTES]));
     Ok(vec![match single_call {
         Ok(_) => new_finding(Verdict::Ok, format!("{SHARE_BYTES} bytes in one call")),
         Err(_) => new_finding(Verdict::Differs, format!("{IN_HSM_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"))
@@ -66,13 +71,16 @@ pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         s.decrypt(&Mechanism::AesGcm(params), key, &sealed)
     });
     Ok(vec![match refused {
-        Ok(_) => new_finding(Verdict::Wrong, "a wrong tag was accepted").with_advice("do not use this HSM: it does not authenticate the data that it decrypts"),
+        Ok(_) => new_finding(Verdict::Wrong, "a wrong tag was accepted")
+            .with_advice("do not use this HSM: it does not authenticate the data that it decrypts"),
         Err(e) => {
             let code = if let Error::Pkcs11(rv, _) = &e { crate::fault::code_name(*rv) } else { e.to_string() };
             match Fault::from(e).class {
                 Class::Input => new_finding(Verdict::Ok, format!("refused with {code}")),
-                Class::DataOrDevice => new_finding(Verdict::Differs, format!("refused with {code}, which can also mean an HSM failure"))
-                    .with_advice("nothing: after this error, a node tests the same key on valid data"),
+                Class::DataOrDevice => {
+                    new_finding(Verdict::Differs, format!("refused with {code}, which can also mean an HSM failure"))
+                        .with_advice("nothing: after this error, a node tests the same key on valid data")
+                }
                 _ => new_finding(Verdict::Differs, format!("refused with {code}"))
                     .with_advice("report this code: until it is recognized, invalid data counts as an HSM failure"),
             }

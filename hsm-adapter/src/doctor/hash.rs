@@ -30,6 +30,8 @@ pub fn hmac(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let what = "RFC 4231, test case 6";
     Ok(vec![match short {
         Ok(_) => new_finding(Verdict::Ok, what),
-        Err(refused) => new_finding(Verdict::Differs, format!("{what}; a key of 4 bytes is refused ({})", refused.error)),
+        Err(refused) => {
+            new_finding(Verdict::Differs, format!("{what}; a key of 4 bytes is refused ({})", refused.error))
+        }
     }])
 }

@@ -1,13 +1,13 @@
 //! Measures how many sessions the HSM allows, whether they share handles, and how fast it is.
 
-use super::target::Target;
 use super::signing::pair;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::config::WORKERS_MAX;
 use crate::fault::Fault;
 use crate::probe;
-use crate::signing_keys;
 use crate::seal::encrypt;
+use crate::signing_keys;
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::HsmScheme;
 
@@ -32,7 +32,8 @@ pub fn sessions(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let reported_limit = reported_limit.map_or_else(|| "no limit".into(), |n| format!("a limit of {n}"));
     let what = format!("{count} concurrent sessions; the HSM reports {reported_limit}");
     Ok(vec![if count < SESSIONS_MIN {
-        new_finding(Verdict::Failed, what).with_advice("a node needs at least three: stop other programs that use the HSM")
+        new_finding(Verdict::Failed, what)
+            .with_advice("a node needs at least three: stop other programs that use the HSM")
     } else if count <= max_sessions {
         new_finding(Verdict::Differs, what).with_advice("set `workers` to at most this number minus two")
     } else {
@@ -52,7 +53,8 @@ pub fn handles(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![if other_handles == [handle] {
         new_finding(Verdict::Ok, "a key has the same handle in two sessions")
     } else {
-        new_finding(Verdict::Differs, "a handle is valid only in its own session").with_advice("nothing: each session looks up its own handles")
+        new_finding(Verdict::Differs, "a handle is valid only in its own session")
+            .with_advice("nothing: each session looks up its own handles")
     }])
 }
 

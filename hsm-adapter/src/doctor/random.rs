@@ -23,8 +23,11 @@ pub fn numbers(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let ones: u32 = first.iter().map(|byte| byte.count_ones()).sum();
     let ones_fraction = f64::from(ones) / (BYTES * 8) as f64;
     Ok(vec![if first == second || !ONES.contains(&ones_fraction) {
-        new_finding(Verdict::Wrong, format!("the output repeats or is biased ({ones_fraction:.3} of the bits are ones)"))
-            .with_advice("do not use this HSM: its keys can be guessed")
+        new_finding(
+            Verdict::Wrong,
+            format!("the output repeats or is biased ({ones_fraction:.3} of the bits are ones)"),
+        )
+        .with_advice("do not use this HSM: its keys can be guessed")
     } else {
         new_finding(Verdict::Ok, format!("two samples of {BYTES} bytes"))
     }])

@@ -28,11 +28,13 @@ pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     });
     if let [only] = public_keys.as_slice() {
         let point = target.call("C_GetAttributeValue", |s| s.get_attributes(*only, &[AttributeType::EcPoint]))?;
-        let raw = point.iter().any(|a| matches!(a, Attribute::EcPoint(point) if signing_keys::raw_point(point) == *point));
+        let raw =
+            point.iter().any(|a| matches!(a, Attribute::EcPoint(point) if signing_keys::raw_point(point) == *point));
         target.record_capability("ec_point", if raw { "raw" } else { "der" });
         findings.push(match raw {
             false => new_finding(Verdict::Ok, "CKA_EC_POINT is an octet string in DER"),
-            true => new_finding(Verdict::Differs, "CKA_EC_POINT is a raw point").with_advice("nothing: a node accepts both encodings"),
+            true => new_finding(Verdict::Differs, "CKA_EC_POINT is a raw point")
+                .with_advice("nothing: a node accepts both encodings"),
         });
     }
     Ok(findings)
@@ -71,13 +73,17 @@ pub fn pair(target: &Target<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, Obj
     };
     let (mechanism, public, private) = signing_keys::templates(id, scheme, target.templates());
     let (public, private) = (to_session_template(public), to_session_template(private));
-    let (public, private) =
-        target.call("C_GenerateKeyPair", |s| s.generate_key_pair(&mechanism, &public, &private))?;
+    let (public, private) = target.call("C_GenerateKeyPair", |s| s.generate_key_pair(&mechanism, &public, &private))?;
     target.track(Ok(public))?;
     Ok((target.track(Ok(private))?, id))
 }
 
-fn check_signatures(target: &Target<'_>, key: ObjectHandle, id: ObjectId, scheme: HsmScheme) -> Result<Vec<Finding>, Fault> {
+fn check_signatures(
+    target: &Target<'_>,
+    key: ObjectHandle,
+    id: ObjectId,
+    scheme: HsmScheme,
+) -> Result<Vec<Finding>, Fault> {
     let public: PublicKey =
         target.call("C_FindObjects or C_GetAttributeValue", |s| signing_keys::read_public_key(s, id, scheme))?;
     let mut high = 0;
@@ -98,7 +104,8 @@ fn check_signatures(target: &Target<'_>, key: ObjectHandle, id: ObjectId, scheme
     let mut findings = vec![new_finding(Verdict::Ok, format!("{SIGNATURES} signatures verify"))];
     if high > 0 {
         let what = format!("{high} of {SIGNATURES} signatures have a high s");
-        findings.push(new_finding(Verdict::Differs, what).with_advice("nothing: a node normalizes signatures to low s"));
+        findings
+            .push(new_finding(Verdict::Differs, what).with_advice("nothing: a node normalizes signatures to low s"));
     }
     let other = target.call_raw("C_Sign", |s| s.sign(&Mechanism::RsaPkcs, key, &[1; 32]));
     if scheme == HsmScheme::Rsa3072 && other.is_ok() {

@@ -17,10 +17,17 @@ pub fn keys(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let remaining = target.call("C_FindObjects", |_| other_session.find_objects(&label))?;
     target.call("C_CloseSession", |_| other_session.close())?;
     Ok(vec![if visible.len() != 1 || !mismatches.is_empty() {
-        new_finding(Verdict::Wrong, format!("another session finds {} keys where one is expected; mismatched attributes: {mismatches:?}", visible.len()))
-            .with_advice("do not use this HSM: it does not store keys as they were created")
+        new_finding(
+            Verdict::Wrong,
+            format!(
+                "another session finds {} keys where one is expected; mismatched attributes: {mismatches:?}",
+                visible.len()
+            ),
+        )
+        .with_advice("do not use this HSM: it does not store keys as they were created")
     } else if !remaining.is_empty() {
-        new_finding(Verdict::Wrong, "a key that was destroyed is still found").with_advice("do not use this HSM: it does not destroy keys")
+        new_finding(Verdict::Wrong, "a key that was destroyed is still found")
+            .with_advice("do not use this HSM: it does not destroy keys")
     } else {
         new_finding(Verdict::Ok, "a stored key is found by other sessions, has its attributes, and can be destroyed")
     }])

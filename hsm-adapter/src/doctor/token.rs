@@ -45,7 +45,11 @@ pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     );
     let mut findings = vec![new_finding(Verdict::Ok, what)];
     let problems = [
-        (info.write_protected(), "the HSM is write protected", "remove the write protection, because a node creates keys"),
+        (
+            info.write_protected(),
+            "the HSM is write protected",
+            "remove the write protection, because a node creates keys",
+        ),
         (
             !info.rng(),
             "the HSM reports that it has no random number generator",
@@ -59,11 +63,17 @@ pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         ),
     ];
     findings.extend(
-        problems.into_iter().filter(|(applies, ..)| *applies).map(|(_, what, todo)| new_finding(Verdict::Failed, what).with_advice(todo)),
+        problems
+            .into_iter()
+            .filter(|(applies, ..)| *applies)
+            .map(|(_, what, todo)| new_finding(Verdict::Failed, what).with_advice(todo)),
     );
     if !info.login_required() {
         let what = "the HSM does not require a PIN";
-        findings.push(new_finding(Verdict::Differs, what).with_advice("set a PIN: without one, anyone with access to the module can use its keys"));
+        findings.push(
+            new_finding(Verdict::Differs, what)
+                .with_advice("set a PIN: without one, anyone with access to the module can use its keys"),
+        );
     }
     Ok(findings)
 }
@@ -71,11 +81,15 @@ pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let (mut offered, mut missing) = (Vec::new(), Vec::new());
     for (mechanism, purpose) in MECHANISMS {
-        let result = target.call_raw("C_GetMechanismInfo", |_| target.context.get_mechanism_info(target.slot, mechanism));
+        let result =
+            target.call_raw("C_GetMechanismInfo", |_| target.context.get_mechanism_info(target.slot, mechanism));
         match result {
             Ok(info) => offered.push(format!("{mechanism} {}-{}", info.min_key_size(), info.max_key_size())),
-            Err(_) => missing
-                .push(new_finding(Verdict::NotOffered, format!("{mechanism}")).with_advice(&format!("needed for: {purpose}")).optional()),
+            Err(_) => missing.push(
+                new_finding(Verdict::NotOffered, format!("{mechanism}"))
+                    .with_advice(&format!("needed for: {purpose}"))
+                    .optional(),
+            ),
         }
     }
     let what = format!("supported, out of {} queried: {}", MECHANISMS.len(), offered.join(", "));

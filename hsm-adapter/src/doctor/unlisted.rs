@@ -17,8 +17,8 @@ pub fn standard_kwp() -> VendorDefinedMechanism<'static> {
 
 /// The mechanism with this number.
 pub fn without_parameters(number: u64) -> VendorDefinedMechanism<'static> {
-    // SAFETY: `MechanismType` is `repr(transparent)` over `CK_MECHANISM_TYPE`, an unsigned integer of this size on every
-    // target that we build for (the compiler checks the size), and every number is a valid value of it.
+    // SAFETY: `MechanismType` is `repr(transparent)` over `CK_MECHANISM_TYPE`, an unsigned integer of this size on
+    // every target that we build for (the compiler checks the size), and every number is a valid value of it.
     let number = unsafe { std::mem::transmute::<u64, MechanismType>(number) };
     VendorDefinedMechanism::new::<u8>(number, None)
 }

@@ -64,7 +64,9 @@ pub fn vector(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
     match method {
         SelfTest::Vectors => new_finding(Verdict::Ok, vector),
-        SelfTest::RoundTrip => new_finding(Verdict::Differs, "the HSM does not import keys, so it was tested with a round trip"),
+        SelfTest::RoundTrip => {
+            new_finding(Verdict::Differs, "the HSM does not import keys, so it was tested with a round trip")
+        }
     }
 }
 
@@ -84,8 +86,11 @@ pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
         Err(e) => new_finding(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
-        Ok(bytes) => new_finding(Verdict::Differs, format!("20 bytes become {}: the key is silently padded with zeros", bytes.len()))
-            .with_advice("nothing: a node wraps only 32-byte keys this way; a padded key is longer after unwrapping"),
+        Ok(bytes) => new_finding(
+            Verdict::Differs,
+            format!("20 bytes become {}: the key is silently padded with zeros", bytes.len()),
+        )
+        .with_advice("nothing: a node wraps only 32-byte keys this way; a padded key is longer after unwrapping"),
     }])
 }
 
@@ -107,8 +112,10 @@ fn kwp_finding(number: u64, result: Result<Vec<u8>, Error>) -> Finding {
     match result {
         Ok(bytes) if bytes == KWP_WRAPPED => new_finding(Verdict::Ok, format!("{number:#06x}: RFC 5649, section 6")),
         Ok(bytes) => {
-            let what = format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
-            new_finding(Verdict::Differs, what).with_advice("nothing for a node: it does not use KWP for keys of odd length")
+            let what =
+                format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
+            new_finding(Verdict::Differs, what)
+                .with_advice("nothing for a node: it does not use KWP for keys of odd length")
         }
         Err(e) => new_finding(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),
     }

@@ -10,7 +10,9 @@ use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, Recov
 impl BackupHsm for Pkcs11Hsm {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
         let saved_backup = RefCell::default();
-        self.submit(Operation::CreateRecoverable, move |worker, _| worker.create_recoverable(key, &modulus, &saved_backup))
+        self.submit(Operation::CreateRecoverable, move |worker, _| {
+            worker.create_recoverable(key, &modulus, &saved_backup)
+        })
     }
 
     fn restore_key(

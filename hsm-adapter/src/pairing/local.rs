@@ -1,14 +1,14 @@
 //! One HSM of a pair, with its module in this process.
 
-use super::{PartnerInfo, Partner};
+use super::{Partner, PartnerInfo};
 use crate::config::Config;
+use crate::deadline::OpDeadline;
 use crate::fault::Fault;
 use crate::hsm::{FIRST_WORKER, log_in};
 use crate::keys::Key;
 use crate::probe::capabilities;
 use crate::token::LoginGuard;
-use crate::deadline::OpDeadline;
-use crate::worker_session::{Proof, SharedState, TransportKey, Attempt, WorkerSession};
+use crate::worker_session::{Attempt, Proof, SharedState, TransportKey, WorkerSession};
 use std::sync::Arc;
 use tally_domain::ports::hsm::HsmError;
 

@@ -33,11 +33,8 @@ fn submit<T: Send + 'static>(
     operation: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Pending<Result<T, HsmError>> {
-    pool.work_queue().submit(
-        Priority::Seal,
-        OpDeadline::new(operation, pool.work_queue().deadline()),
-        move |(), _| Ok(work()),
-    )
+    pool.work_queue()
+        .submit(Priority::Seal, OpDeadline::new(operation, pool.work_queue().deadline()), move |(), _| Ok(work()))
 }
 
 /// Starts a call that hangs until the returned sender is dropped.
@@ -74,7 +71,9 @@ fn hung_operation_times_out_and_work_queued_behind_it_never_starts() {
     assert_eq!(wait(second), Err(HsmError::Deadline { operation: "hang", started: true }));
     let refused = wait(behind);
     assert!(matches!(refused, Err(HsmError::Down { .. } | HsmError::Deadline { started: false, .. })), "{refused:?}");
-    assert!(matches!(wait(submit(&pool, "now", || ())), Err(HsmError::Down { detail: why }) if why.starts_with("2 calls")));
+    assert!(
+        matches!(wait(submit(&pool, "now", || ())), Err(HsmError::Down { detail: why }) if why.starts_with("2 calls"))
+    );
     drop((one, two));
     until(|| pool.work_queue().hung() == 0);
     assert_eq!(wait(submit(&pool, "after", || 7)), Ok(7));

@@ -2,14 +2,17 @@
 
 use super::RemoteHsm;
 use crate::health::Operation;
-use crate::wire::{Request, Bytes};
+use crate::wire::{Bytes, Request};
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
 
 impl BackupHsm for RemoteHsm {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
-        self.call(Operation::CreateRecoverable, &Request::CreateRecoverable { key: key.into(), modulus: Bytes(&modulus) })
+        self.call(
+            Operation::CreateRecoverable,
+            &Request::CreateRecoverable { key: key.into(), modulus: Bytes(&modulus) },
+        )
     }
 
     fn restore_key(
@@ -18,7 +21,8 @@ impl BackupHsm for RemoteHsm {
         carrier: SecretBytes,
         wrapped: Vec<u8>,
     ) -> Pending<Result<InstalledKey, HsmError>> {
-        let request = Request::RestoreKey { key: key.into(), carrier: Bytes(carrier.expose()), wrapped: Bytes(&wrapped) };
+        let request =
+            Request::RestoreKey { key: key.into(), carrier: Bytes(carrier.expose()), wrapped: Bytes(&wrapped) };
         self.call(Operation::RestoreKey, &request)
     }
 }

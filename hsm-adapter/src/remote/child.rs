@@ -22,16 +22,16 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// # Errors
 /// [`HsmError::Configuration`] that says where it should be.
 pub fn hsmd_path() -> Result<PathBuf, HsmError> {
-    let current_exe = std::env::current_exe()
-        .map_err(|e| config_error(format!("cannot determine the path of this program: {e}")))?;
+    let current_exe =
+        std::env::current_exe().map_err(|e| config_error(format!("cannot determine the path of this program: {e}")))?;
     let program = current_exe.with_file_name(PROGRAM);
     if program.is_file() {
         return Ok(program);
     }
     let path_text = program.display();
     Err(config_error(format!(
-        "cannot find `{path_text}`, the program that hosts the PKCS#11 module: install `{PROGRAM}` (Cargo package hsmd) \
-         in the same directory as `{}`, or set `isolation = \"thread\"` under [hsm]",
+        "cannot find `{path_text}`, the program that hosts the PKCS#11 module: install `{PROGRAM}` (Cargo package \
+         hsmd) in the same directory as `{}`, or set `isolation = \"thread\"` under [hsm]",
         current_exe.display()
     )))
 }

@@ -5,7 +5,7 @@ mod outgoing;
 
 use super::too_long;
 use crate::fault::Fault;
-use crate::wire::{self, WireResult, Malformed};
+use crate::wire::{self, Malformed, WireResult};
 use futures_channel::oneshot;
 use outgoing::Outgoing;
 use serde::Serialize;

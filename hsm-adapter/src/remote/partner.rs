@@ -1,12 +1,12 @@
 //! One HSM of a pair, with its module in a separate process.
 
 use super::child::Process;
-use super::supervisor::{await_response, stop_and_explain};
 use super::link::Link;
+use super::supervisor::{await_response, stop_and_explain};
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;
-use crate::pairing::{PartnerInfo, PAIRING_TIMEOUT, PAIRING, Partner, compare, pair_up};
-use crate::wire::{Bytes, WireResult, ProcessTask, PairingRequest};
+use crate::pairing::{PAIRING, PAIRING_TIMEOUT, Partner, PartnerInfo, compare, pair_up};
+use crate::wire::{Bytes, PairingRequest, ProcessTask, WireResult};
 use crate::worker_session::Proof;
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
@@ -45,7 +45,8 @@ impl RemotePartner {
     fn open(config: &RemoteConfig, role: Role) -> Result<(Self, PartnerInfo), HsmError> {
         let (process, socket) = Process::start(config)?;
         let link = Link::new(socket)?;
-        let response = link.call(PAIRING, PAIRING_TIMEOUT + GRACE, &config.hello(ProcessTask::Pair(config.settings(role))));
+        let response =
+            link.call(PAIRING, PAIRING_TIMEOUT + GRACE, &config.hello(ProcessTask::Pair(config.settings(role))));
         match await_response(&link, response, || false) {
             Ok(info) => Ok((Self { process, link }, info)),
             Err(e) => Err(stop_and_explain(e, config, process, &link)),

@@ -7,7 +7,7 @@ use super::link::Link;
 use super::{GRACE, RemoteConfig};
 use crate::breaker::with_jitter;
 use crate::hsm::CONNECT_TIMEOUT;
-use crate::wire::{Request, WireResult, ProcessTask, Pulse};
+use crate::wire::{ProcessTask, Pulse, Request, WireResult};
 pub use process_state::ProcessState;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -114,7 +114,11 @@ impl Drop for Supervisor {
 
 /// The supervisor's main loop. It starts every process itself, because a process is killed when the thread that started
 /// it exits.
-fn supervise(config: &RemoteConfig, process_state: &ProcessState, connected: &SyncSender<Result<VerifyingKey, HsmError>>) {
+fn supervise(
+    config: &RemoteConfig,
+    process_state: &ProcessState,
+    connected: &SyncSender<Result<VerifyingKey, HsmError>>,
+) {
     let (first, identity) = match start(config, process_state, None) {
         Ok((running, identity)) => (running, identity),
         // Tell the caller that wanted to connect; it may have given up.
@@ -168,7 +172,9 @@ fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, runnin
             process.kill();
             format!("{what}; its process was killed")
         }
-        StopReason::Disconnected | StopReason::ShutDown => format!("its process has ended ({})", process.wait_or_kill()),
+        StopReason::Disconnected | StopReason::ShutDown => {
+            format!("its process has ended ({})", process.wait_or_kill())
+        }
     };
     tracing::error!(why, "the PKCS#11 module has failed");
     process_state.set_down(why.clone());
@@ -199,7 +205,9 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
             return StopReason::ShutDown;
         }
         match probe.as_mut().map(poll_once) {
-            None if Instant::now() >= next => probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Pulse)),
+            None if Instant::now() >= next => {
+                probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Pulse))
+            }
             Some(Poll::Ready(Ok(Pulse { stuck: false, .. }))) => {
                 (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL);
             }
@@ -208,7 +216,9 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.
             Some(Poll::Ready(Err(HsmError::Busy))) => (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL),
-            Some(Poll::Ready(Err(_))) => return StopReason::Unresponsive("the module does not respond to liveness probes"),
+            Some(Poll::Ready(Err(_))) => {
+                return StopReason::Unresponsive("the module does not respond to liveness probes");
+            }
             None | Some(Poll::Pending) => {}
         }
     }
@@ -223,12 +233,20 @@ fn start(
     let (process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
     let is_shut_down = || process_state.is_shutdown_requested();
-    let hello = link.call("connecting", CONNECT_TIMEOUT + GRACE, &config.hello(ProcessTask::Serve(config.settings(config.role))));
+    let hello = link.call(
+        "connecting",
+        CONNECT_TIMEOUT + GRACE,
+        &config.hello(ProcessTask::Serve(config.settings(config.role))),
+    );
     let connected = await_response(&link, hello, is_shut_down).and_then(|identity: VerifyingKey| {
         if expected.is_some_and(|expected| *expected != identity) {
             return Err(HsmError::Down { detail: "the HSM's identity key has changed".into() });
         }
-        let status: HsmStatus = await_response(&link, link.call("a status request", config.deadline + GRACE, &Request::Status), is_shut_down)?;
+        let status: HsmStatus = await_response(
+            &link,
+            link.call("a status request", config.deadline + GRACE, &Request::Status),
+            is_shut_down,
+        )?;
         Ok((identity, status))
     });
     match connected {
@@ -243,7 +261,9 @@ fn start(
 /// Stops a process that failed its task. If it had already exited without responding, the returned error reports that.
 pub fn stop_and_explain(e: HsmError, config: &RemoteConfig, mut process: Process, link: &Link) -> HsmError {
     match e {
-        HsmError::Device { .. } | HsmError::Down { .. } if link.wait_for_close(Duration::ZERO) && !link.has_responded() => {
+        HsmError::Device { .. } | HsmError::Down { .. }
+            if link.wait_for_close(Duration::ZERO) && !link.has_responded() =>
+        {
             let (module, exit_status) = (config.module.display(), process.wait_or_kill());
             let why = format!(
                 "the PKCS#11 module `{module}` did not initialise, or did not reach its HSM: its process has \

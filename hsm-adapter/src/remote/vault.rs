@@ -2,7 +2,7 @@
 
 use super::RemoteHsm;
 use crate::health::Operation;
-use crate::wire::{Request, Bytes, WireRowSeal, VaultRequest};
+use crate::wire::{Bytes, Request, VaultRequest, WireRowSeal};
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{

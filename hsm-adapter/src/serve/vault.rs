@@ -20,7 +20,9 @@ pub fn dispatch(hsm: &dyn Hsm, id: u64, request: VaultRequest<'_>, out: Arc<Resp
             respond_when_ready(hsm.fingerprints(IndexKeyId(key), inputs), id, out)
         }
         VaultRequest::CreateStrictKey { kek } => respond_when_ready(hsm.create_strict_key(KekId(kek)), id, out),
-        VaultRequest::RewrapStrictKey { key, to } => respond_when_ready(hsm.rewrap_strict_key(key.into(), KekId(to)), id, out),
+        VaultRequest::RewrapStrictKey { key, to } => {
+            respond_when_ready(hsm.rewrap_strict_key(key.into(), KekId(to)), id, out)
+        }
         VaultRequest::SealRows { key, rows } => {
             let plain = |(aad, row): (super::Bytes<'_>, super::Bytes<'_>)| PlainRow {
                 aad: aad.0.to_vec(),

@@ -1,6 +1,6 @@
 //! Reads and writes the frames between a node and `hsmd`, for tests with malformed frames.
 
-use crate::wire::{self, Response, Request, Bytes, Hello, WireRowSeal, PairingRequest, VaultRequest};
+use crate::wire::{self, Bytes, Hello, PairingRequest, Request, Response, VaultRequest, WireRowSeal};
 use serde::{Deserialize, Serialize};
 
 /// All frames at the beginning of `bytes`, and whether nothing follows them.
@@ -69,6 +69,7 @@ pub fn examples() -> Vec<(u8, Vec<u8>)> {
     let bytes = |kind, body: Result<Vec<u8>, _>| body.ok().map(|body: Vec<u8>| (kind, body));
     let requests = requests.iter().filter_map(|request| bytes(1, postcard::to_stdvec(request)));
     let responses = responses.iter().filter_map(|response| bytes(2, postcard::to_stdvec(response)));
-    let pairing_request = bytes(3, postcard::to_stdvec(&PairingRequest::Bear { one: Bytes(b"one"), other: Bytes(b"other") }));
+    let pairing_request =
+        bytes(3, postcard::to_stdvec(&PairingRequest::Bear { one: Bytes(b"one"), other: Bytes(b"other") }));
     requests.chain(responses).chain(pairing_request).collect()
 }

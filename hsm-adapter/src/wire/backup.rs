@@ -1,7 +1,7 @@
 //! The messages for backups.
 
 use super::vault::WireKey;
-use super::{Response, WireResult, Malformed};
+use super::{Malformed, Response, WireResult};
 use serde::{Deserialize, Serialize};
 use tally_domain::ports::hsm::{HomeKey, InstalledKey, KekId, KeyCheckValue, ObjectId, RecoverableKey};
 use tally_domain::{HsmScheme, PublicKey};

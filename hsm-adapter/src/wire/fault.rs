@@ -51,7 +51,9 @@ impl From<WireError> for HsmError {
             WireError::Configuration { what } => Self::Configuration { detail: what },
             WireError::PinRefused => Self::PinRefused,
             WireError::Device { operation, code } => Self::Device { operation: intern_name(&operation), code },
-            WireError::Deadline { operation, started } => Self::Deadline { operation: intern_name(&operation), started },
+            WireError::Deadline { operation, started } => {
+                Self::Deadline { operation: intern_name(&operation), started }
+            }
             WireError::Down { why } => Self::Down { detail: why },
             WireError::Busy => Self::Busy,
             WireError::NotOffered { what } => Self::Unsupported { detail: what },

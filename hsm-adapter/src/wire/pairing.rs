@@ -1,6 +1,6 @@
 //! The messages that pair or compare two HSMs. Keys are wrapped, so nothing here is secret.
 
-use super::{Response, Bytes, WireResult};
+use super::{Bytes, Response, WireResult};
 use crate::iv::IV_BYTES;
 use crate::pairing::PartnerInfo;
 use crate::worker_session::Proof;

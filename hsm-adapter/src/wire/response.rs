@@ -4,10 +4,10 @@ use super::backup::{WireInstalled, WireRecoverable};
 use super::fault::WireError;
 use super::pairing::{WirePartnerInfo, WireProof};
 use super::status::WireStatus;
-use super::{Bytes, WireRowSeal, Malformed};
+use super::{Bytes, Malformed, WireRowSeal};
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::{DataKey, HsmError, HsmStatus, GeneratedKek, KeyCheckValue};
+use tally_domain::ports::hsm::{DataKey, GeneratedKek, HsmError, HsmStatus, KeyCheckValue};
 use tally_domain::{PublicKey, SecretBytes};
 
 /// An answer. Borrows the result, as [`super::Ask`] borrows the request.

@@ -1,6 +1,6 @@
 //! The messages for token domains.
 
-use super::{Response, Bytes, WireResult};
+use super::{Bytes, Response, WireResult};
 use serde::{Deserialize, Serialize};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{IndexKeyId, KekId, RowCiphertext, StrictKey, VaultKey};

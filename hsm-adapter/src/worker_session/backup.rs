@@ -9,7 +9,7 @@ use crate::doctor::unlisted::without_parameters;
 use crate::fault::{Class, Fault};
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
-use crate::{signing_keys, seal};
+use crate::{seal, signing_keys};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
@@ -28,8 +28,8 @@ const TEMPORARY_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
 type Temporaries = Vec<ObjectHandle>;
 
 impl WorkerSession {
-    /// Creates a key and its backup. `saved_backup` preserves the backup across retries, because an attempt may store the key
-    /// and lose the reply.
+    /// Creates a key and its backup. `saved_backup` preserves the backup across retries, because an attempt may store
+    /// the key and lose the reply.
     pub fn create_recoverable(
         &self,
         home_key: HomeKey,
@@ -43,9 +43,12 @@ impl WorkerSession {
             }
             let carrier = self.generate_temporary(temporaries, true)?;
             let (wrapped, public_key) = self.generate_wrapped(temporaries, key, carrier)?;
-            let installed =
-                InstalledKey { check_value: None, transfer: self.wrap_for_standby(temporaries, key, carrier, &wrapped)? };
-            let created = RecoverableKey { installed, public_key, carrier: self.wrap_for_rsa_key(modulus, carrier)?, wrapped };
+            let installed = InstalledKey {
+                check_value: None,
+                transfer: self.wrap_for_standby(temporaries, key, carrier, &wrapped)?,
+            };
+            let created =
+                RecoverableKey { installed, public_key, carrier: self.wrap_for_rsa_key(modulus, carrier)?, wrapped };
             if created.carrier.len() != modulus.len() {
                 return Err(Fault::bad_result("C_WrapKey", "an unexpected output length"));
             }
@@ -73,7 +76,11 @@ impl WorkerSession {
     }
 
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
-    fn with_temporaries<T>(&self, key: Key, work: impl FnOnce(&mut Temporaries) -> Result<T, Fault>) -> Result<T, Fault> {
+    fn with_temporaries<T>(
+        &self,
+        key: Key,
+        work: impl FnOnce(&mut Temporaries) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
         if self.role() == Role::Standby || !self.rules().recoverable {
             return Err(config_error(
                 "HSM key backups are available only on the primary HSM of a node with `[recovery]` configured".into(),

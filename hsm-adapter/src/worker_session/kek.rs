@@ -7,7 +7,7 @@ use crate::keys::Key;
 use crate::seal;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{DataKey, HsmError, KekId, GeneratedKek, KeyCheckValue, SealParams};
+use tally_domain::ports::hsm::{DataKey, GeneratedKek, HsmError, KekId, KeyCheckValue, SealParams};
 
 impl WorkerSession {
     /// Creates a KEK. `transfer` preserves the wrapped KEK across attempts, so that a retry completes the same key.

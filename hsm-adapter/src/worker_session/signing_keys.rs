@@ -46,15 +46,20 @@ impl WorkerSession {
         self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;
-        signing_keys::find_public_keys(session, id)?.into_iter().try_for_each(|public_key| Ok(session.destroy_object(public_key)?))
+        signing_keys::find_public_keys(session, id)?
+            .into_iter()
+            .try_for_each(|public_key| Ok(session.destroy_object(public_key)?))
     }
 
     /// Signs. An ECDSA signature has two valid values of s, and an HSM may produce either. This returns the lower one.
     pub fn sign_with(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
-        let signature = self
-            .with_key(Key::Signing(id, scheme), |session, handle| signing_keys::sign(session, handle, scheme, to_sign))?;
+        let signature = self.with_key(Key::Signing(id, scheme), |session, handle| {
+            signing_keys::sign(session, handle, scheme, to_sign)
+        })?;
         match scheme {
-            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => spki::low_s(scheme, &signature).map_err(|_| invalid_signature()),
+            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => {
+                spki::low_s(scheme, &signature).map_err(|_| invalid_signature())
+            }
             HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Ok(signature),
         }
     }

@@ -213,7 +213,11 @@ impl WorkerSession {
 
     pub(super) fn wrap_under_transfer_key(&self, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let wrapped = self.session()?.wrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, key)?;
-        if wrapped.len() == WRAPPED_BYTES { Ok(wrapped) } else { Err(Fault::bad_result("C_WrapKey", "an unexpected output length")) }
+        if wrapped.len() == WRAPPED_BYTES {
+            Ok(wrapped)
+        } else {
+            Err(Fault::bad_result("C_WrapKey", "an unexpected output length"))
+        }
     }
 
     /// Wraps `key` under the RSA key with this modulus.

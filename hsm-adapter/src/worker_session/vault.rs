@@ -134,7 +134,11 @@ impl WorkerSession {
         match key {
             VaultKey::Index(_) => {
                 let (one, again) = (hmac(session, handle, PROBE)?, hmac(session, handle, PROBE)?);
-                if one == again { Ok(()) } else { Err(Fault::bad_result("C_Sign", "different HMACs for the same input")) }
+                if one == again {
+                    Ok(())
+                } else {
+                    Err(Fault::bad_result("C_Sign", "different HMACs for the same input"))
+                }
             }
             VaultKey::Wrapping(_) => self.test_wrapping_key(session, handle),
         }
@@ -144,7 +148,12 @@ impl WorkerSession {
         let generated = session.generate_key(&Mechanism::AesKeyGen, &extractable_template(true))?;
         let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, handle, generated);
         session.destroy_object(generated)?;
-        let round_trip = session.unwrap_key(&Mechanism::AesKeyWrap, handle, &wrapped?, &self.template(&non_extractable_template()))?;
+        let round_trip = session.unwrap_key(
+            &Mechanism::AesKeyWrap,
+            handle,
+            &wrapped?,
+            &self.template(&non_extractable_template()),
+        )?;
         Ok(session.destroy_object(round_trip)?)
     }
 
@@ -258,12 +267,7 @@ impl WorkerSession {
         }
     }
 
-    fn open_row(
-        &self,
-        session: &Session,
-        handle: ObjectHandle,
-        row: &SealedRow,
-    ) -> Result<Option<SecretBytes>, Fault> {
+    fn open_row(&self, session: &Session, handle: ObjectHandle, row: &SealedRow) -> Result<Option<SecretBytes>, Fault> {
         let open = || seal::decrypt(session, handle, row.seal.iv, &row.aad, &row.seal.ciphertext);
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
-use tally_hsm_adapter::doctor::{Finding, DoctorParams, Report, Verdict};
+use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Profile, RemoteConfig, RemoteHsm};
 
@@ -218,14 +218,20 @@ fn invalid_module_or_unknown_hsm_is_reported() {
     for (params, expected) in [
         (DoctorParams { module: absent, ..base() }, vec!["absent.so"]),
         (DoctorParams { module: text, ..base() }, vec!["text.so", "cannot be loaded as a PKCS#11 module"]),
-        (DoctorParams { module: library.into(), ..base() }, vec!["cannot be loaded as a PKCS#11 module", "C_GetFunctionList"]),
+        (
+            DoctorParams { module: library.into(), ..base() },
+            vec!["cannot be loaded as a PKCS#11 module", "C_GetFunctionList"],
+        ),
         (DoctorParams { label: "nobody".into(), ..base() }, vec!["no HSM with label `nobody`", "`node-1`", "`twin`"]),
         (DoctorParams { label: "twin".into(), ..base() }, vec!["also specify the serial number", &twins[0], &twins[1]]),
         (DoctorParams { pin_file: fixture.dir.path().join("no-pin"), ..base() }, vec!["no-pin", "cannot be read"]),
     ] {
         let report = run_doctor(&fixture, &params);
         let [only] = report.findings.as_slice() else { panic!("{:?}", report.findings) };
-        assert!(only.verdict == Verdict::Failed && expected.iter().all(|w| only.what.contains(w)), "{expected:?}: {only:?}");
+        assert!(
+            only.verdict == Verdict::Failed && expected.iter().all(|w| only.what.contains(w)),
+            "{expected:?}: {only:?}"
+        );
         assert_eq!(report.usable, Some(false));
     }
     let one = DoctorParams { label: "twin".into(), serial: Some(twins[1].clone()), ..base() };

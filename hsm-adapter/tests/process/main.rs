@@ -9,7 +9,7 @@
 )]
 
 mod doctor;
+mod fixture;
 mod pair;
 mod remote;
 mod shared_token;
-mod fixture;

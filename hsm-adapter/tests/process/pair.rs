@@ -1,11 +1,11 @@
 //! A node's primary and standby HSMs, each in its own process.
 
-use crate::fixture::{Fixture, wait_until, wait};
+use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm as _, HsmError, HsmStatus, KekId, SealParams};
 use tally_hsm_adapter::testing::SoftHsmToken;
-use tally_hsm_adapter::{PinSource, RemoteConfig, HsmPair, provision_pair_remote, provision_remote};
+use tally_hsm_adapter::{HsmPair, PinSource, RemoteConfig, provision_pair_remote, provision_remote};
 
 fn seal(n: u8) -> SealParams {
     SealParams { kek: KekId([n; 16]), aad: b"aad".to_vec() }

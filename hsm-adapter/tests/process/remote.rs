@@ -1,11 +1,13 @@
 //! Tests the HSM port with the module in a separate process. It must behave as it does in-process. If the process
 //! fails, callers get a typed error in time, and a new process replaces it.
 
-use crate::fixture::{Fixture, wait_until, wait};
+use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId};
+use tally_domain::ports::hsm::{
+    BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId,
+};
 use tally_domain::{Digest, HsmScheme, SecretBytes};
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
 
@@ -41,7 +43,9 @@ fn every_operation_passes_through_the_pipe_and_back() {
     assert!(hsm.identity() == identity && signs(&hsm));
 
     wait(hsm.create_sealing_key(KEY)).unwrap();
-    assert!(matches!(wait(hsm.create_sealing_key(KEY)), Err(HsmError::KeyExists { detail: what }) if what.contains("0101")));
+    assert!(
+        matches!(wait(hsm.create_sealing_key(KEY)), Err(HsmError::KeyExists { detail: what }) if what.contains("0101"))
+    );
     for length in [0, 32, 210_000] {
         let plain: Vec<u8> = (0..length).map(|i: u32| i as u8).collect();
         let sealed = wait(hsm.seal(KEY, b"aad".to_vec(), secret(&plain))).unwrap();
@@ -84,7 +88,10 @@ fn call_too_large_for_a_frame_is_rejected_and_other_calls_continue() {
     let fixture = Fixture::new();
     let hsm = fixture.provisioned();
     let too_long = wait(hsm.sign_identity(vec![0; 3 * 1024 * 1024]));
-    assert!(matches!(&too_long, Err(HsmError::Configuration { detail: what }) if what.contains("bytes")), "{too_long:?}");
+    assert!(
+        matches!(&too_long, Err(HsmError::Configuration { detail: what }) if what.contains("bytes")),
+        "{too_long:?}"
+    );
     assert!(signs(&hsm));
     assert_eq!(wait(hsm.status()).restarts, 0);
 }
@@ -175,8 +182,9 @@ fn calls_not_delivered_to_a_stopped_process_are_reported_as_not_started() {
     // Send more than the socket buffer holds.
     let calls: Vec<_> = (0..12).map(|_| hsm.sign_identity(vec![7; 256 * 1024])).collect();
     let outcomes: Vec<_> = calls.into_iter().map(|c| wait(c).unwrap_err()).collect();
-    let late =
-        |started_at| outcomes.iter().filter(move |e| matches!(e, HsmError::Deadline { started, .. } if *started == started_at));
+    let late = |started_at| {
+        outcomes.iter().filter(move |e| matches!(e, HsmError::Deadline { started, .. } if *started == started_at))
+    };
     assert!(late(true).count() > 0 && late(false).count() > 0, "{outcomes:?}");
     assert_eq!(late(true).count() + late(false).count(), 12, "{outcomes:?}");
     wait_until("another process", || signs(&hsm));
@@ -226,7 +234,10 @@ fn hsm_process_reports_configuration_errors() {
     };
     let config = || fixture.config.clone();
     let without = RemoteHsm::connect(config()).err();
-    assert!(matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")), "{without:?}");
+    assert!(
+        matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")),
+        "{without:?}"
+    );
     let absent = fixture.dir.path().join("none");
     for (config, expected) in [
         (RemoteConfig { module: absent.clone(), ..config() }, "the PKCS#11 module"),
@@ -260,7 +271,10 @@ fn program_other_than_hsmd_is_an_error() {
 fn missing_program_error_names_the_expected_location() {
     let message = hsmd_path().unwrap_err().to_string();
     let here = std::env::current_exe().unwrap();
-    assert!(message.contains(here.with_file_name("hsmd").to_str().unwrap()) && message.contains("isolation"), "{message}");
+    assert!(
+        message.contains(here.with_file_name("hsmd").to_str().unwrap()) && message.contains("isolation"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -269,5 +283,8 @@ fn a_module_that_crashes_while_it_initialises_is_named() {
     fixture.set_faults("C_Initialize crash");
     let message = RemoteHsm::connect(fixture.config.clone()).err().unwrap().to_string();
     let module = fixture.config.module.to_str().unwrap();
-    assert!(message.contains(module) && message.contains("did not initialise") && message.contains("SIGABRT"), "{message}");
+    assert!(
+        message.contains(module) && message.contains("did not initialise") && message.contains("SIGABRT"),
+        "{message}"
+    );
 }

@@ -1,6 +1,6 @@
 //! Several processes use one SoftHSM token, as the replicas of a node do.
 
-use crate::fixture::{Fixture, wait_until, wait};
+use crate::fixture::{Fixture, wait, wait_until};
 use std::fs::{File, TryLockError};
 use tally_domain::ports::hsm::Hsm as _;
 use tally_hsm_adapter::provision_remote;

@@ -1,8 +1,8 @@
 //! The events of a node's log. A node writes each one before its effect leaves the node (S-3.3, S-5.1).
 //!
 //! An audit log entry (a Merkle leaf) is canonical protobuf that starts with a version field. [`Event::from_entry`]
-//! accepts exactly the output of [`Event::to_entry`], so entries and events map one to one. No field can hold a share, a
-//! nonce, a partial signature or wrapped data. Only their digests are stored (S-5.5).
+//! accepts exactly the output of [`Event::to_entry`], so entries and events map one to one. No field can hold a share,
+//! a nonce, a partial signature or wrapped data. Only their digests are stored (S-5.5).
 
 mod approval;
 mod bundle;

@@ -13,5 +13,5 @@ pub mod note;
 pub mod verify;
 
 pub use checkpoint::Checkpoint;
-pub use event::{Event, Origin, Verdict, EventBody};
+pub use event::{Event, EventBody, Origin, Verdict};
 pub use merkle::Frontier;

@@ -24,8 +24,8 @@ fn empty_root() -> Digest {
     Digest::of(b"")
 }
 
-/// Enough of a tree to append and to compute the root, without the leaves: the roots of the perfect subtrees, largest and
-/// leftmost first, one for each bit that is set in the size.
+/// Enough of a tree to append and to compute the root, without the leaves: the roots of the perfect subtrees, largest
+/// and leftmost first, one for each bit that is set in the size.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Frontier {
     size: u64,

@@ -13,26 +13,26 @@
 //! limit applied if the node asked for no votes. Once a node has rewritten its log, events that involved no peer, such
 //! as denials, cannot be recovered.
 
-mod omissions;
-mod trusted;
 mod bundles;
 mod finding;
 mod ledger;
-mod reservations;
 mod machines;
+mod omissions;
+mod peer_messages;
+mod reservations;
 mod signature;
+mod trusted;
 mod walk;
 mod warning;
-mod peer_messages;
 
-pub use omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
-pub use trusted::{BundleRules, TrustedInputs};
 pub use bundles::{BundleFacts, Bundles, envelopes};
 pub use finding::{
-    ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, RetirementProblem, Problem,
-    RestoreProblem, TokenProblem, EntryRef,
+    ApprovalProblem, BundleProblem, EntryRef, Finding, FreezeProblem, HomeProblem, KekProblem, Problem, RestoreProblem,
+    RetirementProblem, TokenProblem,
 };
-pub use warning::{WarningKind, Warning};
+pub use omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
+pub use trusted::{BundleRules, TrustedInputs};
+pub use warning::{Warning, WarningKind};
 
 use ledger::{Ledger, Scope};
 use machines::Machine;
@@ -167,13 +167,16 @@ pub fn verify_log<'a>(
     conclude(trusted, vec![walk], Scope::OneLog).map(|mut reports| reports.remove(0))
 }
 
-/// Checks the logs of all nodes of the last roster, each by itself and all against each other. Logs of former machines may
-/// be among them.
+/// Checks the logs of all nodes of the last roster, each by itself and all against each other. Logs of former machines
+/// may be among them.
 ///
 /// # Errors
 /// All findings: at most [`FINDINGS_MAX`] per log, and as many across logs. A roster node without a log is a finding
 /// too.
-pub fn verify_together<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
+pub fn verify_together<'a>(
+    trusted: impl Into<TrustedInputs<'a>>,
+    logs: &[ExportedLog],
+) -> Result<Vec<Report>, Vec<Finding>> {
     let trusted = trusted.into();
     let walks = walk_all(trusted, logs);
     let last = machines::last_roster(trusted, &walks);
@@ -196,7 +199,10 @@ pub fn verify_together<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[Export
 ///
 /// # Errors
 /// Everything that is wrong with the logs that are given.
-pub fn verify_partial<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
+pub fn verify_partial<'a>(
+    trusted: impl Into<TrustedInputs<'a>>,
+    logs: &[ExportedLog],
+) -> Result<Vec<Report>, Vec<Finding>> {
     let trusted = trusted.into();
     compare(trusted, walk_all(trusted, logs))
 }
@@ -220,7 +226,11 @@ fn compare<'a>(trusted: TrustedInputs<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<R
 }
 
 /// Merges the facts of all logs into one ledger, checks for omitted events, and returns the reports or the findings.
-fn conclude<'a>(trusted: TrustedInputs<'a>, mut walks: Vec<Walk<'a>>, scope: Scope) -> Result<Vec<Report>, Vec<Finding>> {
+fn conclude<'a>(
+    trusted: TrustedInputs<'a>,
+    mut walks: Vec<Walk<'a>>,
+    scope: Scope,
+) -> Result<Vec<Report>, Vec<Finding>> {
     let last = machines::last_roster(trusted, &walks);
     walks.iter_mut().for_each(|walk| walk.report.former = !walk.machine.is_in(last));
     let mut ledger = Ledger::new(scope);
@@ -253,7 +263,9 @@ fn conclude<'a>(trusted: TrustedInputs<'a>, mut walks: Vec<Walk<'a>>, scope: Sco
         return Err(findings);
     }
     for report in &mut reports {
-        report.warnings.extend(warnings.iter().filter(|w| w.node == report.node && w.entry_index < report.entries).cloned());
+        report
+            .warnings
+            .extend(warnings.iter().filter(|w| w.node == report.node && w.entry_index < report.entries).cloned());
     }
     Ok(reports)
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tally_domain::Digest;
 use tally_recovery::drill::{RECEIPT_FILE, RECEIPT_MAX_BYTES, Receipt};
-use tally_recovery::{Backup, FILE_SUFFIX, FILE_MAX_BYTES, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
+use tally_recovery::{Backup, FILE_MAX_BYTES, FILE_SUFFIX, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// Why a file was not read or written.
 #[derive(Debug, thiserror::Error)]
@@ -213,7 +213,11 @@ pub fn read_key(path: &Path) -> Result<RecoveryKey, BackupDirError> {
     read_and_parse(path, KEY_FILE_MAX_BYTES, RecoveryKey::parse)
 }
 
-fn read_and_parse<T>(path: &Path, max_bytes: usize, parse: fn(&[u8]) -> Result<T, RecoveryError>) -> Result<T, BackupDirError> {
+fn read_and_parse<T>(
+    path: &Path,
+    max_bytes: usize,
+    parse: fn(&[u8]) -> Result<T, RecoveryError>,
+) -> Result<T, BackupDirError> {
     parse(&read(path, max_bytes)?).map_err(|error| BackupDirError::Content { path: path.to_owned(), error })
 }
 
@@ -230,7 +234,10 @@ pub fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, BackupDirError> {
     let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(max_bytes) + 1);
     file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(io_error("read", path))?;
     if bytes.len() > max_bytes {
-        return Err(BackupDirError::Content { path: path.to_owned(), error: RecoveryError::TooLarge { most: max_bytes } });
+        return Err(BackupDirError::Content {
+            path: path.to_owned(),
+            error: RecoveryError::TooLarge { most: max_bytes },
+        });
     }
     Ok(bytes)
 }

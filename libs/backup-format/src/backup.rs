@@ -3,7 +3,7 @@
 //! without any key.
 
 use crate::error::{RecoveryError, text};
-use crate::{Kind, Label, Decryptor, RecoveryKey, cipher};
+use crate::{Decryptor, Kind, Label, RecoveryKey, cipher};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
@@ -70,7 +70,8 @@ impl Backup {
         let mut file_key = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *file_key);
         let (recovery_key, data) = (key.id(), Vec::new());
-        let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
+        let backup =
+            Self { label, created_at, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
         let header = backup.header();
         if secret.len() > SECRET_MAX_BYTES || header.len() > SECRET_MAX_BYTES / 2 {
             return Err(RecoveryError::TooLarge { most: SECRET_MAX_BYTES });
@@ -167,7 +168,8 @@ impl Backup {
         }
         let (file_key, data) = (lines.take("file-key", base64)?, lines.take("data", base64)?);
         let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key, data };
-        let is_intact = lines.take("checksum", digest)? == Digest::of(backup.body().as_bytes()) && lines.0.next().is_none();
+        let is_intact =
+            lines.take("checksum", digest)? == Digest::of(backup.body().as_bytes()) && lines.0.next().is_none();
         if is_intact { Ok(backup) } else { Err(RecoveryError::Damaged { field: "checksum" }) }
     }
 }

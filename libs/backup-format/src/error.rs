@@ -21,7 +21,8 @@ pub enum RecoveryError {
     #[error("the locked private key in the recovery key file is damaged: use another copy of the file")]
     LockDamaged,
     #[error(
-        "the recovery shares work only with the recovery key's file, and the backup directory has no intact copy: copy it there as {file}"
+        "the recovery shares work only with the recovery key's file, and the backup directory has no intact copy: \
+         copy it there as {file}"
     )]
     KeyFileMissing { file: String },
     #[error("this recovery key was not split among custodians: decrypt with its HSM instead")]
@@ -69,10 +70,13 @@ pub enum RecoveryError {
     #[error("the share in the backup does not match the public share of {node} in the record of `{key}`")]
     WrongShare { key: KeyName, node: NodeName },
     #[error(
-        "the backup of `{key}` is of epoch {found}, and the key has reached epoch {current}: use the later backup, or `tally key repair`"
+        "the backup of `{key}` is of epoch {found}, and the key has reached epoch {current}: use the later backup, \
+         or `tally key repair`"
     )]
     OlderEpoch { key: KeyName, found: u32, current: u32 },
-    #[error("too few shares of `{key}`: {given} of one epoch given, {needed} needed; fewer reveal nothing about the key")]
+    #[error(
+        "too few shares of `{key}`: {given} of one epoch given, {needed} needed; fewer reveal nothing about the key"
+    )]
     TooFewShares { key: KeyName, given: usize, needed: u8 },
     #[error(
         "the manifest is forged: it is not signed by the machine that it names; use another copy of the backup \
@@ -102,11 +106,15 @@ impl RecoveryError {
         match self {
             Self::NotText(_) => "NOT_TEXT",
             Self::TooLarge { .. } => "OVERSIZED",
-            Self::NotAKey | Self::PrivateInPublic | Self::LockDamaged | Self::KeyFileMissing { .. } | Self::NotSplit => {
-                "RECOVERY_KEY"
-            }
+            Self::NotAKey
+            | Self::PrivateInPublic
+            | Self::LockDamaged
+            | Self::KeyFileMissing { .. }
+            | Self::NotSplit => "RECOVERY_KEY",
             Self::BadSplit { .. } => "BAD_SPLIT",
-            Self::NotARecoveryShare | Self::RecoveryShareLength { .. } | Self::RecoveryShareMistyped { .. } => "PART_MISTYPED",
+            Self::NotARecoveryShare | Self::RecoveryShareLength { .. } | Self::RecoveryShareMistyped { .. } => {
+                "PART_MISTYPED"
+            }
             Self::RecoveryShareOfOtherKey { .. } => "PARTS_MIXED",
             Self::RecoveryShareForged { .. } => "PART_FORGED",
             Self::DuplicateRecoveryShare { .. } => "PART_TWICE",

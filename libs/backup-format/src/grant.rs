@@ -1,7 +1,7 @@
 //! A grant lets one machine decrypt specific files while the recovery key stays offline. The grant is itself a backup,
 //! encrypted to a key that the machine generated. Its secret holds the plaintexts of those files' RSA ciphertexts.
 
-use crate::{Backup, Draft, Kind, Label, Decryptor, RecoveryError};
+use crate::{Backup, Decryptor, Draft, Kind, Label, RecoveryError};
 use std::collections::BTreeMap;
 use tally_domain::{ClusterId, Digest, NodeName, SecretBytes};
 

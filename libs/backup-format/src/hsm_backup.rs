@@ -3,7 +3,7 @@
 //! Each machine signs one manifest, which holds the digest of each key's file. A token domain's file holds the digests
 //! of its pages. A missing, changed, outdated or forged file is therefore detected.
 
-use crate::{Backup, Draft, Kind, Label, Decryptor, RecoveryError};
+use crate::{Backup, Decryptor, Draft, Kind, Label, RecoveryError};
 use prost::Message;
 use rand_core::CryptoRng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,8 +158,11 @@ impl Manifest {
         let signed = SignedMessage::decode(backup.hex_field("manifest").ok()?.as_slice()).ok()?;
         let body = ManifestBody::decode(signed.open(MANIFEST_TYPE, &single_node_roster).ok()?.1).ok()?;
         let keys = body.keys.iter().map(|(name, file)| Some((KeyName::parse(name).ok()?, Digest::from_slice(file)?)));
-        let manifest =
-            Self { generation: body.generation, created_at: UnixMillis(body.made_ms), keys: keys.collect::<Option<_>>()? };
+        let manifest = Self {
+            generation: body.generation,
+            created_at: UnixMillis(body.made_ms),
+            keys: keys.collect::<Option<_>>()?,
+        };
         let machine = Machine::new(cluster, node, identity);
         (machine.manifest_label() == backup.label).then_some((machine, manifest))
     }

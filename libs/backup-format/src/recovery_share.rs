@@ -31,7 +31,8 @@ impl RecoveryShare {
     /// no `o`, `i`, `1` or `b`, so they are read as the `0`, `l` and `6` that they resemble.
     ///
     /// # Errors
-    /// [`RecoveryError::RecoveryShareMistyped`], with the group if a single typo explains it; `RecoveryShareLength`, `NotARecoveryShare`.
+    /// [`RecoveryError::RecoveryShareMistyped`], with the group if a single typo explains it; `RecoveryShareLength`,
+    /// `NotARecoveryShare`.
     pub fn parse(file: &[u8]) -> Result<Self, RecoveryError> {
         let text = Zeroizing::new(text(file, RECOVERY_SHARE_FILE_MAX_BYTES)?.into_owned());
         let lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next());
@@ -48,7 +49,8 @@ impl RecoveryShare {
         if data.len() != LENGTH {
             return Err(RecoveryError::RecoveryShareLength { found: data.len(), expected: LENGTH });
         }
-        Self::decode(data).ok_or_else(|| RecoveryError::RecoveryShareMistyped { group: find_typo(data).map(|at| at / GROUP + 1) })
+        Self::decode(data)
+            .ok_or_else(|| RecoveryError::RecoveryShareMistyped { group: find_typo(data).map(|at| at / GROUP + 1) })
     }
 
     fn decode(data: &[u8]) -> Option<Self> {
@@ -101,7 +103,9 @@ fn find_typo(data: &[u8]) -> Option<usize> {
         RecoveryShare::decode(&candidate).is_some()
     };
     (0..data.len()).find(|&at| {
-        ALPHABET.iter().any(|c| decodes_after(&|candidate| candidate.get_mut(at).into_iter().for_each(|place| *place = *c)))
+        ALPHABET
+            .iter()
+            .any(|c| decodes_after(&|candidate| candidate.get_mut(at).into_iter().for_each(|place| *place = *c)))
             || (at + 1 < data.len() && decodes_after(&|candidate| candidate.swap(at, at + 1)))
     })
 }

@@ -2,7 +2,7 @@
 //! under 32 random bytes. Those are split with Shamir's scheme, modulo the order of secp256k1 like key shares.
 
 use crate::key::short_id;
-use crate::{RecoveryShare, PrivateKey, RecoveryError, RecoveryKey, cipher};
+use crate::{PrivateKey, RecoveryError, RecoveryKey, RecoveryShare, cipher};
 use k256::elliptic_curve::{Field as _, PrimeField as _};
 use k256::{FieldBytes, Scalar};
 use rand_core::CryptoRng;
@@ -28,7 +28,8 @@ pub(crate) struct LockedKey {
 }
 
 impl LockedKey {
-    /// Ends with a checksum that covers the public half too: a node must notice a damaged file before it encrypts to it.
+    /// Ends with a checksum that covers the public half too: a node must notice a damaged file before it encrypts to
+    /// it.
     pub(crate) fn to_bytes(&self, key: Digest) -> Vec<u8> {
         let mut bytes = vec![VERSION, self.needed, u8::try_from(self.share_digests.len()).unwrap_or(u8::MAX)];
         bytes.extend(self.share_digests.iter().flat_map(|digest| digest.0));
@@ -69,9 +70,11 @@ pub fn split<R: CryptoRng>(
     let mut key = private.public().clone();
     let coefficients = Zeroizing::new((0..needed).map(|_| Scalar::random(&mut *rng)).collect::<Vec<_>>());
     let at = |x: u8| bytes(&coefficients.iter().fold(Scalar::ZERO, |sum, next| sum * scalar(x) + next));
-    let shares: Vec<_> = (1..=shares).map(|number| RecoveryShare { key: short_id(key.id()), number, value: at(number) }).collect();
+    let shares: Vec<_> =
+        (1..=shares).map(|number| RecoveryShare { key: short_id(key.id()), number, value: at(number) }).collect();
     let ciphertext = cipher::encrypt(&*at(0), &key.id().0, private.to_pkcs8()?.expose())?;
-    key.lock = Some(LockedKey { needed, share_digests: shares.iter().map(RecoveryShare::digest).collect(), ciphertext });
+    key.lock =
+        Some(LockedKey { needed, share_digests: shares.iter().map(RecoveryShare::digest).collect(), ciphertext });
     Ok((key, shares))
 }
 

@@ -8,7 +8,8 @@ use k256::elliptic_curve::sec1::ToSec1Point;
 /// Hex digits of an address.
 const DIGITS: usize = 40;
 
-/// Chains whose wallets put the chain id into the checksum (EIP-1191, "adopted_eip1191"): Rootstock and its test network.
+/// Chains whose wallets put the chain id into the checksum (EIP-1191, "adopted_eip1191"): Rootstock and its test
+/// network.
 const WITH_CHAIN_ID: [u64; 2] = [30, 31];
 
 /// The reason that a text is not a valid address.

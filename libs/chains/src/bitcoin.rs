@@ -19,7 +19,7 @@ mod spend;
 
 pub use account::{Account, AddressType, address, output_address};
 pub use assemble::replacing;
-pub use fault::{BadPsbt, PsbtPart, PsbtFault};
+pub use fault::{BadPsbt, PsbtFault, PsbtPart};
 pub use psbt::PSBT_MAX_BYTES;
 
 pub(crate) use assemble::assemble;

@@ -18,7 +18,8 @@ pub enum ChainError {
     Empty,
     /// A type of transaction that is not known.
     #[error(
-        "the content starts with 0x{first_byte:02x}, which is not a known transaction type; build an EIP-1559 (0x02), EIP-2930 (0x01) or legacy EIP-155 transaction"
+        "the content starts with 0x{first_byte:02x}, which is not a known transaction type; build an EIP-1559 \
+         (0x02), EIP-2930 (0x01) or legacy EIP-155 transaction"
     )]
     TxType {
         /// First byte of the content, where EIP-2718 has the type.
@@ -29,17 +30,20 @@ pub enum ChainError {
     Blob,
     /// A transaction that delegates accounts.
     #[error(
-        "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all of the account's assets; build an EIP-1559 transaction (type 0x02)"
+        "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all \
+         of the account's assets; build an EIP-1559 transaction (type 0x02)"
     )]
     SetCode,
     /// A legacy transaction without a chain id.
     #[error(
-        "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or build an EIP-1559 transaction (type 0x02)"
+        "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or \
+         build an EIP-1559 transaction (type 0x02)"
     )]
     NoReplayProtection,
     /// Not the fields of an unsigned transaction of its type.
     #[error(
-        "the content does not have the RLP fields of an unsigned transaction of its type: nine for EIP-1559, eight for EIP-2930, or six plus the chain id and two zeros for legacy; check that it is not already signed"
+        "the content does not have the RLP fields of an unsigned transaction of its type: nine for EIP-1559, eight \
+         for EIP-2930, or six plus the chain id and two zeros for legacy; check that it is not already signed"
     )]
     TxFields,
     /// The transaction parses, but re-encoding it produces different bytes.
@@ -79,7 +83,8 @@ pub enum ChainError {
     RawNeedsHsm,
     /// Neither a digest nor a digest and a Merkle root.
     #[error(
-        "a raw digest for a Taproot key must be 32 bytes, not all zero, followed by the 32-byte Merkle root if the output has scripts"
+        "a raw digest for a Taproot key must be 32 bytes, not all zero, followed by the 32-byte Merkle root if the \
+         output has scripts"
     )]
     RawOutput,
     /// Not 32 bytes, or all of them zero.
@@ -89,7 +94,9 @@ pub enum ChainError {
     #[error("the content is not a valid RawDigestList: {0}")]
     RawList(BadIntent),
     /// A digest list under an edition 1 bundle, where some nodes may not support lists.
-    #[error("several digests in one request need a policy bundle with `edition = 2`; until then send one digest per request")]
+    #[error(
+        "several digests in one request need a policy bundle with `edition = 2`; until then send one digest per request"
+    )]
     ListNeedsEdition,
     /// One entry of a list is refused.
     #[error("digest {number}: {why}")]

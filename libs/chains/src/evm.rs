@@ -13,7 +13,9 @@ pub use signed::SignedEvmTransaction;
 use crate::{ChainError, Decoded, ToSign};
 use alloy_primitives::{Address, B256, Signature, U256, address, hex};
 use call::Effects;
-use tally_domain::facts::{Amount, Facts, AllowanceCap, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution};
+use tally_domain::facts::{
+    AllowanceCap, Amount, Facts, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution,
+};
 use tally_domain::{Digest, Edition};
 use unsigned::{CommonFields, Unsigned};
 

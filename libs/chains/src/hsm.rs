@@ -9,8 +9,8 @@ use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Scheme};
 /// Reads the content of an intent for a key in an HSM, as [`crate::decode`] does for a threshold key.
 ///
 /// # Errors
-/// [`ChainError`] when the content is not of that kind, names a chain where there is none, or cannot be signed with that
-/// scheme.
+/// [`ChainError`] when the content is not of that kind, names a chain where there is none, or cannot be signed with
+/// that scheme.
 pub fn decode_hsm(kind: PayloadKind, scheme: HsmScheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
     decode_hsm_as(Edition::NEWEST, kind, scheme, chain, content)
 }

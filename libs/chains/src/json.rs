@@ -59,12 +59,8 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     let (at, what) = match (curly, text.get(at..).and_then(|rest| rest.chars().next())) {
         (Some((at, quote)), _) => (at, format!("{quote} is a curly quote; write \" in its place")),
         _ if error.classify() == Category::Eof => (at, "the text ends too early; it may be truncated".to_owned()),
-        (None, Some('\'')) => {
-            (at, "keys and strings must be in double quotes; in Python, use json.dumps".to_owned())
-        }
-        (None, Some(c)) if !c.is_ascii() => {
-            (at, format!("unexpected character (U+{:04X})", u32::from(c)))
-        }
+        (None, Some('\'')) => (at, "keys and strings must be in double quotes; in Python, use json.dumps".to_owned()),
+        (None, Some(c)) if !c.is_ascii() => (at, format!("unexpected character (U+{:04X})", u32::from(c))),
         _ => {
             let message = error.to_string();
             (at, message.split(" at line ").next().unwrap_or_default().to_owned())
@@ -76,7 +72,8 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     NotJson { line, column, what }
 }
 
-/// Keeps the digits of numbers that the reader would round: as text, or as a `BigInt` where others would round them, too.
+/// Keeps the digits of numbers that the reader would round: as text, or as a `BigInt` where others would round them,
+/// too.
 fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
     let (mut out, mut copied) = (String::new(), 0);
     for number in numbers(text).filter(|number| number.depth > below && is_rounded(number.text)) {

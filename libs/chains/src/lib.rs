@@ -22,6 +22,7 @@ mod address;
 pub mod bitcoin;
 mod error;
 mod evm;
+mod excerpt;
 mod hsm;
 pub mod iso20022;
 mod jobs;
@@ -29,7 +30,6 @@ mod json;
 mod message;
 mod raw;
 mod sender;
-mod excerpt;
 pub mod solana;
 mod typed_data;
 mod wallet;
@@ -65,8 +65,8 @@ pub struct Decoded {
 /// Decodes an intent's content into facts and signing input, both from one parsed value. This uses the newest edition,
 /// for programs without a bundle. Nodes use [`decode_as`].
 ///
-/// `chain` is the intent's CAIP-2 chain: the chain id of the transaction or of the typed data's domain must be the same, and it
-/// is empty for anything else.
+/// `chain` is the intent's CAIP-2 chain: the chain id of the transaction or of the typed data's domain must be the
+/// same, and it is empty for anything else.
 ///
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, is for another chain, or cannot be signed with that scheme.

@@ -13,7 +13,8 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
         return Err(ChainError::Empty);
     }
     let to_sign = match scheme {
-        // EIP-191 version 0x45: "\x19Ethereum Signed Message:\n" and the length keep a message from being a transaction.
+        // EIP-191 version 0x45: "\x19Ethereum Signed Message:\n" and the length keep a message from being a
+        // transaction.
         Scheme::EcdsaSecp256k1 => ToSign::Digest(Digest(alloy_primitives::eip191_hash_message(content).0)),
         Scheme::Ed25519 => ToSign::Message(content.to_vec()),
         Scheme::Taproot => ToSign::Digest(crate::bitcoin::message_digest(content)),

@@ -14,9 +14,9 @@ const SIGNER_FIELDS: [&str; 4] = ["owner", "holder", "from", "authorizer"];
 impl Decoded {
     /// Adds the facts that depend on the signing key. `content` is the payload that was decoded.
     ///
-    /// An empty transaction to the sender itself cancels a payment that is stuck, because a chain takes one transaction of
-    /// each nonce. A permit, an authorization or a login may name another account than the key's own. It is not refused,
-    /// because the account may be a contract that takes the key's signatures for its own (EIP-1271).
+    /// An empty transaction to the sender itself cancels a payment that is stuck, because a chain takes one transaction
+    /// of each nonce. A permit, an authorization or a login may name another account than the key's own. It is not
+    /// refused, because the account may be a contract that takes the key's signatures for its own (EIP-1271).
     #[must_use]
     pub fn sent_by(mut self, edition: Edition, content: &[u8], public_key: impl FnOnce() -> Option<Vec<u8>>) -> Self {
         if edition < Edition::Two {
@@ -29,7 +29,9 @@ impl Decoded {
                     tx.method = CANCEL_NONCE.into();
                 }
             }
-            Facts::TypedData(typed) => typed.on_behalf = named_signer(typed).and_then(|account| on_behalf(account, signer)),
+            Facts::TypedData(typed) => {
+                typed.on_behalf = named_signer(typed).and_then(|account| on_behalf(account, signer))
+            }
             Facts::Message(facts) => {
                 facts.on_behalf = message::login(content).and_then(|account| on_behalf(account, signer));
             }

@@ -26,5 +26,9 @@ use crate::{ChainError, Decoded, ToSign};
 /// signing one is never safe.
 pub(crate) fn reject_disguised_transaction(decoded: Decoded) -> Result<Decoded, ChainError> {
     let is_transaction = |to_sign: &ToSign| matches!(to_sign, ToSign::Message(bytes) if message::is_transaction(bytes));
-    if decoded.jobs.iter().any(|job| is_transaction(&job.to_sign)) { Err(ChainError::SolanaTransaction) } else { Ok(decoded) }
+    if decoded.jobs.iter().any(|job| is_transaction(&job.to_sign)) {
+        Err(ChainError::SolanaTransaction)
+    } else {
+        Ok(decoded)
+    }
 }

@@ -1,10 +1,11 @@
 //! Typed data (EIP-712): the JSON that wallets receive for `eth_signTypedData_v4`. The signed digest is `keccak256(0x19
 //! 0x01 || hashStruct(domain) || hashStruct(message))`.
 //!
-//! Documents that viem, ethers and MetaMask would hash differently are rejected, apart from the domain's type (see `domain`) and large numbers in edition 1 (see `json`). A document must have no duplicate
-//! or missing members, and numbers must fit their types. If it does not define `EIP712Domain`, that type is inferred
-//! from the domain's members, as in ethers and viem. (MetaMask, when called without either library, hashes an empty
-//! domain.) The facts and the digest come from one walk over the parsed value.
+//! Documents that viem, ethers and MetaMask would hash differently are rejected, apart from the domain's type (see
+//! `domain`) and large numbers in edition 1 (see `json`). A document must have no duplicate or missing members, and
+//! numbers must fit their types. If it does not define `EIP712Domain`, that type is inferred from the domain's members,
+//! as in ethers and viem. (MetaMask, when called without either library, hashes an empty domain.) The facts and the
+//! digest come from one walk over the parsed value.
 
 mod authorizations;
 mod domain;

@@ -120,8 +120,8 @@ fn bare(public_key: &[u8]) -> Vec<u8> {
 /// Content with its signatures in it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Assembled {
-    /// The PSBT in its own version; the witness of BIP-322; the transaction of Solana, with zeros where others have yet to
-    /// sign; or the off-chain message behind its signature.
+    /// The PSBT in its own version; the witness of BIP-322; the transaction of Solana, with zeros where others have yet
+    /// to sign; or the off-chain message behind its signature.
     pub payload: Vec<u8>,
     /// The transaction ready to send; empty while a signature is missing, and for messages.
     pub transaction: Vec<u8>,

@@ -3,7 +3,7 @@
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClusterId, ApproverName, RequestId, Tenant};
+use crate::ids::{ApproverName, ClusterId, RequestId, Tenant};
 use crate::intent::decode_canonical;
 use crate::passkey::{ApproverKey, SignatureWeight};
 use crate::time::UnixMillis;
@@ -88,7 +88,8 @@ impl Approval {
         self.to_bytes_with_reason("")
     }
 
-    /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See [`Approval::is_valid_reason`].
+    /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See
+    /// [`Approval::is_valid_reason`].
     pub fn to_bytes_with_reason(&self, reason: &str) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),
@@ -242,7 +243,10 @@ mod tests {
     fn foreign_keys_and_non_canonical_encodings_are_rejected_even_if_signed() {
         let key = SigningKey::ed25519(&[1; 32]);
         let keys = [key.verifying_key()];
-        assert_eq!(Approval::verify(&sample().sign(&SigningKey::ed25519(&[2; 32])), &keys), Err(BadApproval::Signature));
+        assert_eq!(
+            Approval::verify(&sample().sign(&SigningKey::ed25519(&[2; 32])), &keys),
+            Err(BadApproval::Signature)
+        );
         let mut unknown = sample().to_bytes();
         unknown.extend_from_slice(&[0x98, 0x06, 0x01]); // field 99, varint 1
         for payload in [unknown, vec![], vec![0xff]] {

@@ -10,6 +10,9 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
+/// Deprecated name of [`SignedMessage`].
+pub use self::SignedMessage as Statement;
+
 /// Capacity of the cache of verified boot certificates, enough for a few starts of each node. A full cache is cleared.
 const BOOT_CACHE_MAX: usize = 256;
 
@@ -158,13 +161,16 @@ impl SignedMessage {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn open(&self, payload_type: &str, roster: &Roster) -> Result<(BootCert, &[u8]), BadSignedMessage> {
-        let (Some(signed), Some(cert)) = (&self.signed, &self.boot_cert) else { return Err(BadSignedMessage::Malformed) };
+        let (Some(signed), Some(cert)) = (&self.signed, &self.boot_cert) else {
+            return Err(BadSignedMessage::Malformed);
+        };
         let cert = BootCert::verify(cert, roster)?;
         cert.boot_key.verify_envelope(signed, payload_type)?;
         Ok((cert, &signed.payload))
     }
 
-    /// Like [`SignedMessage::open`], for a past message from a current or former machine ([`Roster::verify_with_history`]).
+    /// Like [`SignedMessage::open`], for a past message from a current or former machine
+    /// ([`Roster::verify_with_history`]).
     ///
     /// # Errors
     /// [`BadSignedMessage`].

@@ -2,9 +2,9 @@
 //! The voter is faulty or malicious, or was restored from an older copy that lacks the first vote.
 
 use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::reservation::{BucketReservation, horizon_ms};
 use crate::ids::{Attempt, NodeName, RequestId};
 use crate::limit::BucketId;
+use crate::reservation::{BucketReservation, horizon_ms};
 use crate::roster::Roster;
 use crate::vote::{VOTE_TYPE, VoteBody};
 

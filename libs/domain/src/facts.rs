@@ -8,14 +8,14 @@ mod payment;
 mod safe;
 mod spend;
 
-pub use allowance::{Allowance, Authorization, AllowanceCap, TypedDataFacts};
+pub use allowance::{Allowance, AllowanceCap, Authorization, TypedDataFacts};
 pub use attribution::split_attribution;
 pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
 pub use spend::{
-    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, SelfPayment, Payee, Payout, SpendFacts,
-    SpendTerms, TRANSFER,
+    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Payee, Payout, SelfPayment,
+    SpendFacts, SpendTerms, TRANSFER,
 };
 
 /// The facts decoded from one intent's content. Amounts are in the chain's smallest units.

@@ -2,6 +2,12 @@
 
 use std::fmt;
 
+/// Deprecated name of [`ApproverName`].
+pub use self::ApproverName as PersonName;
+
+/// Deprecated name of [`RiskProviderName`].
+pub use self::RiskProviderName as SourceName;
+
 /// Longest name of a tenant, client, node, key or cluster: fits a log line and a PKCS#11 label.
 pub const NAME_MAX_BYTES: usize = 64;
 

@@ -3,7 +3,7 @@
 //! anything.
 
 use crate::digest::Digest;
-use crate::ids::{Attempt, NodeName, ApproverName, RequestId, Tenant};
+use crate::ids::{ApproverName, Attempt, NodeName, RequestId, Tenant};
 use crate::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;

@@ -211,7 +211,8 @@ impl Intent {
         ClientId::parse(&body.client).map_err(|_| BadIntent::Field { field: "client" })
     }
 
-    /// Reads an intent without checking its signature, which is up to the caller. Never base a decision on the result unless the signature has been verified.
+    /// Reads an intent without checking its signature, which is up to the caller. Never base a decision on the result
+    /// unless the signature has been verified.
     ///
     /// # Errors
     /// [`BadIntent`].

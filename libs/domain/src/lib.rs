@@ -10,9 +10,7 @@ pub mod account;
 pub mod activation;
 pub mod approval;
 pub mod boot;
-pub mod inherited;
 pub mod cancel;
-pub mod reservation;
 pub mod currency;
 pub mod detached;
 pub mod digest;
@@ -23,6 +21,7 @@ pub mod facts;
 pub mod freeze;
 pub mod hsm_key;
 pub mod ids;
+pub mod inherited;
 pub mod intent;
 pub mod kek;
 pub mod key;
@@ -34,6 +33,7 @@ pub mod path;
 pub mod ports;
 pub mod quorum;
 pub mod reason;
+pub mod reservation;
 pub mod restored;
 pub mod roster;
 pub mod scheme;
@@ -52,26 +52,31 @@ pub mod wrap;
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
-pub use reservation::{Reservations, Interval, BucketReservation};
 pub use currency::Currency;
 pub use digest::Digest;
 pub use edition::Edition;
 pub use freeze::{Freeze, FreezeId, FreezeName, Scope};
 pub use hsm_key::{HsmKeyRecord, HsmKeySpec, Material};
 pub use ids::{
-    Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName, PartyIndex,
-    ApproverName, RequestId, SinkName, RiskProviderName, Subject, Tenant, VerdictName,
+    ApproverName, Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName,
+    PartyIndex, RequestId, RiskProviderName, SinkName, Subject, Tenant, VerdictName,
 };
 pub use intent::{Action, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
-pub use limit::{Charge, BucketId};
+pub use limit::{BucketId, Charge};
 pub use network::Network;
 pub use path::DerivationPath;
 pub use quorum::Quorum;
 pub use reason::{ExactReason, Reason, Refusal};
+pub use reservation::{BucketReservation, Interval, Reservations};
 pub use scheme::{Backing, HsmScheme, Purpose, Scheme};
 pub use secret::SecretBytes;
 pub use spki::PublicKey;
 pub use threshold::{SignerSet, Threshold};
 pub use time::UnixMillis;
 pub use wrap::{EncryptionContext, WrapCall, WrapFacts, WrapKind, WrapLabel, WrapSpec, WrappedKey};
+
+pub use ids::{PersonName, SourceName};
+pub use limit::LineId;
+/// Deprecated name of [`reservation`].
+pub use reservation as claim;

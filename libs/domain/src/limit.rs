@@ -4,6 +4,9 @@
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::LimitId;
 
+/// Deprecated name of [`BucketId`].
+pub use self::BucketId as LineId;
+
 /// Identifies a limit bucket: a velocity limit, together with one value for each field in its `by` list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketId(pub Digest);

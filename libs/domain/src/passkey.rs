@@ -137,7 +137,8 @@ impl Passkey {
         let decoded = decoded.filter(|decoded| (1..=CONSOLES_NEEDED_MAX).contains(&decoded.assertions.len()));
         let PasskeySignature { assertions, batch } = decoded.ok_or(BadAssertion::Form)?;
         let own = content_digest(envelope);
-        let challenge = if batch.is_empty() { own } else { challenge_if_in_batch(&batch, own, &envelope.payload_type)? };
+        let challenge =
+            if batch.is_empty() { own } else { challenge_if_in_batch(&batch, own, &envelope.payload_type)? };
         let consoles = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
         let consoles = consoles.collect::<Result<BTreeSet<_>, _>>()?;
         if consoles.len() == assertions.len() { Ok(consoles.len()) } else { Err(BadAssertion::Origin) }
@@ -168,7 +169,12 @@ impl Passkey {
         if !is_top && rest != "}" {
             return Err(BadAssertion::Frame);
         }
-        self.party.consoles.iter().find(|(_, console)| *console == origin).map(|(node, _)| node).ok_or(BadAssertion::Origin)
+        self.party
+            .consoles
+            .iter()
+            .find(|(_, console)| *console == origin)
+            .map(|(node, _)| node)
+            .ok_or(BadAssertion::Origin)
     }
 
     fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {

@@ -8,7 +8,9 @@
 mod change;
 mod consent;
 
-pub use change::{BadRosterChange, RosterChange, required_consenters, check_successor, quorum_without, survives_a_loss, sync_sources};
+pub use change::{
+    BadRosterChange, RosterChange, check_successor, quorum_without, required_consenters, survives_a_loss, sync_sources,
+};
 pub use consent::{BadNodeAssignment, Consent, NodeAssignment, consents};
 
 use crate::ids::NodeName;

@@ -12,9 +12,9 @@ mod ledger;
 mod wire;
 
 pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce, spent_coin};
-pub use ledger::{ReservationConflict, BucketLedger, Units, VotedReservation, prune_cutoff, largest_reservation};
+pub use ledger::{BucketLedger, ReservationConflict, Units, VotedReservation, largest_reservation, prune_cutoff};
 
-use crate::limit::{Charge, BucketId};
+use crate::limit::{BucketId, Charge};
 use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 
 /// Lifetime of a quorum certificate (V). A signer releases nothing under an older one. It allows for three calls by the
@@ -95,13 +95,19 @@ impl BucketReservation {
     /// Builds a reservation of these ranges for a charge.
     ///
     /// # Errors
-    /// [`BadReservation`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged amount.
+    /// [`BadReservation`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged
+    /// amount.
     pub fn new(charge: &Charge, intervals: Vec<Interval>) -> Result<Self, BadReservation> {
         let reservation = Self::of_bucket(charge.bucket, charge.max, charge.window_ms, intervals)?;
         if reservation.amount() == charge.amount { Ok(reservation) } else { Err(BadReservation::Amount) }
     }
 
-    fn of_bucket(bucket: BucketId, max: u128, window_ms: u64, intervals: Vec<Interval>) -> Result<Self, BadReservation> {
+    fn of_bucket(
+        bucket: BucketId,
+        max: u128,
+        window_ms: u64,
+        intervals: Vec<Interval>,
+    ) -> Result<Self, BadReservation> {
         if intervals.is_empty() || intervals.len() > INTERVALS_MAX {
             return Err(BadReservation::Ranges);
         }

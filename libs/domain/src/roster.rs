@@ -159,7 +159,14 @@ impl Roster {
     /// A roster of voters alone, sorted by name.
     pub fn of_voters(cluster: ClusterId, mut nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        Self { cluster, nodes, clients: Vec::new(), tolerance, earlier: Vec::new(), boot_cache: BootCertCache::default() }
+        Self {
+            cluster,
+            nodes,
+            clients: Vec::new(),
+            tolerance,
+            earlier: Vec::new(),
+            boot_cache: BootCertCache::default(),
+        }
     }
 
     /// Returns the part needed to verify quorum certificates: names, roles, identity keys and tolerance.

@@ -37,7 +37,8 @@ pub enum Backing {
 
 /// A key's single purpose. If a key had two, a "message" under one could be a transaction under the other.
 ///
-/// This list is closed, because programs match it exhaustively. `docs/reference/sdk-compatibility.md` says how to add a purpose.
+/// This list is closed, because programs match it exhaustively. `docs/reference/sdk-compatibility.md` says how to add a
+/// purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// Transactions of a chain, decoded at every node.

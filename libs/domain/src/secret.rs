@@ -8,7 +8,8 @@ pub fn is_managed_credential(mode: u32, owner: u32) -> bool {
     mode & 0o7777 == 0o440 && owner == 0
 }
 
-/// A share, PIN or other secret as bytes. Reading one is always spelt [`SecretBytes::expose`], so it can be searched for.
+/// A share, PIN or other secret as bytes. Reading one is always spelt [`SecretBytes::expose`], so it can be searched
+/// for.
 pub struct SecretBytes(Zeroizing<Vec<u8>>);
 
 impl SecretBytes {

@@ -10,6 +10,9 @@ use crate::intent::{Intent, decode_canonical};
 use crate::time::UnixMillis;
 use prost::Message as _;
 
+/// Deprecated name of [`Attestation`].
+pub use self::Attestation as SourceStatement;
+
 /// DSSE payload type of an attestation.
 pub const ATTESTATION_TYPE: &str = "application/vnd.tally.source-statement.v1+protobuf";
 
@@ -106,8 +109,8 @@ pub fn is_signed_by<'a>(envelope: &Envelope, keys: impl IntoIterator<Item = &'a 
     keys.into_iter().any(|key| key.verify_envelope(envelope, ATTESTATION_TYPE).is_ok())
 }
 
-/// Whether this is a valid list of attestations for an intent: at most [`RISK_PROVIDERS_MAX`], sorted by provider name, and
-/// one per provider.
+/// Whether this is a valid list of attestations for an intent: at most [`RISK_PROVIDERS_MAX`], sorted by provider name,
+/// and one per provider.
 pub fn are_well_formed(attestations: &[Envelope]) -> bool {
     let providers = || attestations.iter().map(|envelope| Some(Attestation::claimed(envelope)?.source));
     attestations.len() <= RISK_PROVIDERS_MAX

@@ -87,8 +87,9 @@ impl std::fmt::Display for UnixMillis {
     }
 }
 
-/// Year, month and day of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the leap
-/// day is the last; a cycle of 400 years has 146,097 days (Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Year, month and day of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the
+/// leap day is the last; a cycle of 400 years has 146,097 days (Hinnant, "chrono-Compatible Low-Level Date
+/// Algorithms").
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let (era, of_era) = (days / 146_097, days % 146_097);
@@ -121,7 +122,8 @@ pub fn format_offset(offset_ms: i64) -> String {
     format!("{} {direction}", format_duration(offset_ms.unsigned_abs()))
 }
 
-/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `subject` minus that of `reference`.
+/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `subject` minus that of
+/// `reference`.
 pub fn describe_offset(offset_ms: i64, subject: &str, reference: &str) -> String {
     let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
     format!("{subject}'s clock is {} {direction} {reference}'s", format_duration(offset_ms.unsigned_abs()))
@@ -197,7 +199,10 @@ mod tests {
         }
         assert_eq!((format_offset(-(DAY_MS as i64)), format_offset(7)), ("1 day behind".into(), "7 ms ahead".into()));
         assert!(format_offset(i64::MIN).ends_with("behind"));
-        assert_eq!(describe_offset(-420_000, "this machine", "node-2"), "this machine's clock is 7 min behind node-2's");
+        assert_eq!(
+            describe_offset(-420_000, "this machine", "node-2"),
+            "this machine's clock is 7 min behind node-2's"
+        );
         assert_eq!(describe_offset(5_000, "node-1", "node-2"), "node-1's clock is 5 s ahead of node-2's");
     }
 

@@ -7,6 +7,11 @@ pub use facts::*;
 use crate::ids::{DomainName, Tenant};
 use std::fmt;
 
+/// Deprecated name of [`BadCardToken`].
+pub use self::BadCardToken as BadToken;
+/// Deprecated name of [`CardToken`].
+pub use self::CardToken as Token;
+
 /// Maximum length of a card token. The longest format has 36 characters, but a token issued elsewhere may be longer.
 pub const TOKEN_MAX_BYTES: usize = 64;
 

@@ -6,15 +6,18 @@ mod home;
 pub use home::HomeTask;
 
 use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
-use crate::reservation::{Claimant, Reservations};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};
 use crate::intent::decode_canonical;
 use crate::quorum::Quorum;
+use crate::reservation::{Claimant, Reservations};
 use crate::roster::Roster;
 use prost::Message as _;
 use std::collections::BTreeSet;
+
+/// Deprecated name of [`QuorumCertificate`].
+pub use self::QuorumCertificate as Certificate;
 
 /// DSSE payload type of a vote.
 pub const VOTE_TYPE: &str = "application/vnd.tally.vote.v1+protobuf";
@@ -115,7 +118,10 @@ impl VoteBody {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
         let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         let digest = |d: &[u8]| Digest::from_slice(d).ok_or(BadSignedMessage::Malformed);
-        let exclusion_key = Some(b.exclusion_key.as_slice()).filter(|exclusion_key| !exclusion_key.is_empty()).map(digest).transpose()?;
+        let exclusion_key = Some(b.exclusion_key.as_slice())
+            .filter(|exclusion_key| !exclusion_key.is_empty())
+            .map(digest)
+            .transpose()?;
         let reservations = match b.reservations.as_slice() {
             [] => None,
             bytes => Some(Reservations::from_bytes(bytes).map_err(|_| BadSignedMessage::Malformed)?),
@@ -178,7 +184,9 @@ pub enum BadCertificate {
     #[error("a velocity limit applies, and the votes do not reach its quorum")]
     TooFew,
     /// A certificate for a [`HomeTask`] where a session's is needed, or the other way round.
-    #[error("the votes are for the wrong kind of operation: a home node's task instead of a signing session, or the reverse")]
+    #[error(
+        "the votes are for the wrong kind of operation: a home node's task instead of a signing session, or the reverse"
+    )]
     OtherKind,
 }
 
@@ -205,8 +213,8 @@ impl QuorumCertificate {
         certs.filter_map(|cert| BootCert::verify(cert, roster).ok()).map(|cert| cert.node).collect()
     }
 
-    /// Like [`QuorumCertificate::open`], but for the certificate in a result, which holds exactly the votes of S even if
-    /// limits apply. Other votes are omitted because each member may have seen different ones, and a result must be
+    /// Like [`QuorumCertificate::open`], but for the certificate in a result, which holds exactly the votes of S even
+    /// if limits apply. Other votes are omitted because each member may have seen different ones, and a result must be
     /// identical everywhere. The signature itself proves that its signers saw the whole certificate.
     ///
     /// # Errors
@@ -250,7 +258,11 @@ impl QuorumCertificate {
 
 fn exactly_signers(body: VoteBody, voters: &BTreeSet<NodeName>) -> Result<VoteBody, BadCertificate> {
     let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
-    if signers.len() == body.signers.len() && signers == *voters { Ok(body) } else { Err(BadCertificate::SignerSetMismatch) }
+    if signers.len() == body.signers.len() && signers == *voters {
+        Ok(body)
+    } else {
+        Err(BadCertificate::SignerSetMismatch)
+    }
 }
 
 /// A member's durable promise never to release a partial signature for an attempt. All t are needed, so one promise

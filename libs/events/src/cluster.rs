@@ -4,7 +4,7 @@ use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use crate::reader::Log;
 use serde_json::json;
-use tally_audit::event::{CausingRequest, BundleEvent, Event, EventBody};
+use tally_audit::event::{BundleEvent, CausingRequest, Event, EventBody};
 use tally_domain::activation::{BundleName, BundleVeto, BundleVote};
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::{HsmKeyRecord, KeyName, NodeName, RequestId, Tenant};
@@ -16,8 +16,9 @@ pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDr
     let local_instance = || format!("{}/{index}/{}", entry.node, entry.time.0);
     let of_key = |kind, key| of_key(log, kind, key);
     let of_node = |kind, node: &NodeName| EventDraft::new(kind, Audience::Everyone, node).instance(local_instance());
-    let by =
-        |draft: EventDraft, by: Option<&CausingRequest>| by.into_iter().fold(draft, |draft, by| with_request(draft, &by.tenant, by.request_id));
+    let by = |draft: EventDraft, by: Option<&CausingRequest>| {
+        by.into_iter().fold(draft, |draft, by| with_request(draft, &by.tenant, by.request_id))
+    };
     Some(match &entry.body {
         EventBody::Bundle(BundleEvent::MachineLeft { node, .. }) => {
             of_node(Kind::NodeLeft, node).with(json!({ "peer": node }))
@@ -36,7 +37,8 @@ pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDr
             draft.with(json!({ "version": done.number.0, "action": done.kind.action().as_str() }))
         }
         EventBody::DomainChanged(changed) => {
-            let draft = by(of_key(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
+            let draft =
+                by(of_key(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
             draft.with(json!({ "change": changed.description }))
         }
         EventBody::TokensUsed(used) => {
@@ -52,12 +54,18 @@ pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDr
             .with(json!({ "file": restored.file.to_string() })),
         EventBody::Boot { bundle, version, .. } => of_node(Kind::NodeStarted, &entry.node)
             .with(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
-        EventBody::StateSynced { sync_sources: tellers } => of_node(Kind::NodeJoined, &entry.node).with(json!({ "tellers": tellers })),
+        EventBody::StateSynced { sync_sources: tellers } => {
+            of_node(Kind::NodeJoined, &entry.node).with(json!({ "tellers": tellers }))
+        }
         EventBody::RestoreAccepted { message: statement } => {
             of_node(Kind::NodeAccepted, &entry.node).with(json!({ "by": statement.claimed()?.0 }))
         }
-        EventBody::Banned { key, peer, .. } => of_key(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer })),
-        EventBody::BanLifted { key, peer } => of_key(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer })),
+        EventBody::Banned { key, peer, .. } => {
+            of_key(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+        }
+        EventBody::BanLifted { key, peer } => {
+            of_key(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+        }
         other => key(other)?,
     })
 }

@@ -12,7 +12,8 @@ use tally_domain::{Freeze, FreezeName, Reason, Refusal, Scope};
 
 pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>, Refusal> {
     let of = |kind, scope: &Scope| {
-        let draft = scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| of_key(log, kind, key));
+        let draft =
+            scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| of_key(log, kind, key));
         draft.with(json!({ "scope": scope.as_str() }))
     };
     Ok(Some(match &entry.body {

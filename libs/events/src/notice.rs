@@ -35,7 +35,8 @@ const OMITTED_FIELDS: [&str; 15] = [
 /// them.
 const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
 
-const PHISHING_WARNING: &str = "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
+const PHISHING_WARNING: &str =
+    "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
 
 /// An event on one line, with its time first.
 pub fn line(event: &Value) -> String {
@@ -70,7 +71,11 @@ fn lines(event: &Value, details: bool) -> Vec<String> {
     if kind(event) == Some(Kind::PendingApproval) {
         let (client, tenant, key) = (field("/data/client"), field("/data/tenant"), field("/data/key"));
         lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", field("/data/action")));
-        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "is pending approval".into()), field("/data/until")));
+        lines.push(format!(
+            "It {} until {}.",
+            needs(event).unwrap_or_else(|| "is pending approval".into()),
+            field("/data/until")
+        ));
         let sooner = Some(field("/data/statement_until")).filter(|end| !end.is_empty());
         lines.extend(sooner.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")));
         lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", field("/data/request")));
@@ -132,7 +137,8 @@ fn fields(event: &Value, details: bool) -> Vec<String> {
     let is_included = |name: &str| !OMITTED_FIELDS.contains(&name) && (details || !DETAILS.contains(&name));
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let data = event.get("data").and_then(Value::as_object).into_iter().flatten();
-    let included = data.filter(|(name, value)| is_included(name) && value.as_array().is_none_or(|items| !items.is_empty()));
+    let included =
+        data.filter(|(name, value)| is_included(name) && value.as_array().is_none_or(|items| !items.is_empty()));
     included.map(|(name, value)| format!("{name} {}", plain(value))).collect()
 }
 

@@ -55,6 +55,7 @@ impl FromStr for Since {
             None if text == "beginning" => Some(Self::Time(UnixMillis(0))),
             None => UnixMillis::parse_utc(text).map(Self::Time),
         };
-        parsed.ok_or_else(|| EventsError::Since { given: text.chars().take(tally_domain::ids::NAME_MAX_BYTES).collect() })
+        parsed
+            .ok_or_else(|| EventsError::Since { given: text.chars().take(tally_domain::ids::NAME_MAX_BYTES).collect() })
     }
 }

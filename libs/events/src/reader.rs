@@ -12,7 +12,7 @@ use tally_domain::ports::store::RequestOrigin;
 use tally_domain::{
     ClusterId, Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
-use tally_policy::{Bundle, ApprovalRequirement};
+use tally_policy::{ApprovalRequirement, Bundle};
 
 /// Audit log entries per page. A page takes a millisecond or two to read, and is at most 16 MiB.
 pub const PAGE_ENTRIES: u32 = 256;

@@ -11,7 +11,7 @@ use crate::kind::Kind;
 use crate::reader::{Log, Reader, parse_entry};
 use context::{EntryPosition, Request};
 use serde_json::{Value, json};
-use tally_audit::event::{Event, BucketSnapshot, Verdict, ApprovalPending, EventBody};
+use tally_audit::event::{ApprovalPending, BucketSnapshot, Event, EventBody, Verdict};
 use tally_domain::cancel::Cancellation;
 use tally_domain::outcome::Outcome;
 use tally_domain::reason::Class;
@@ -30,22 +30,32 @@ impl<L: Log> Reader<L> {
             EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, limits, .. } => {
                 return self.decided(at, &Request::new(tenant, *request_id, *intent_digest), verdict, *bundle, limits);
             }
-            EventBody::ApprovalPending(waiting) if self.filter.wants(Kind::PendingApproval) => Some(self.waiting(at, waiting)?),
+            EventBody::ApprovalPending(waiting) if self.filter.wants(Kind::PendingApproval) => {
+                Some(self.waiting(at, waiting)?)
+            }
             EventBody::ApproverDecided { approval } => {
                 let signed = Approval::read_checked(approval).map_err(|_| Reason::Tampered)?;
                 let kind = if signed.verdict == approval::Verdict::Approve { Kind::Approved } else { Kind::Rejected };
-                let draft = self.draft_for(kind, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?;
+                let draft =
+                    self.draft_for(kind, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?;
                 let data = json!({ "person": signed.approver, "bundle": signed.bundle.to_string() });
                 draft.map(|draft| draft.instance(format!("{}/{}", signed.approver, signed.bundle)).with(data))
             }
             EventBody::Cancelled { cancellation } => {
                 let signed = Cancellation::read_checked(cancellation).map_err(|_| Reason::Tampered)?;
-                self.draft_for(Kind::Cancelled, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?
+                self.draft_for(
+                    Kind::Cancelled,
+                    at,
+                    &Request::new(&signed.tenant, signed.request_id, signed.intent_digest),
+                )?
             }
             EventBody::OutcomeReported { outcome } => {
                 let signed = Outcome::read_checked(outcome).ok_or(Reason::Tampered)?;
-                let draft =
-                    self.draft_for(Kind::Reported, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?;
+                let draft = self.draft_for(
+                    Kind::Reported,
+                    at,
+                    &Request::new(&signed.tenant, signed.request_id, signed.intent_digest),
+                )?;
                 let data = json!({
                     "progress": signed.progress.as_str(), "by": signed.client, "at": signed.at.to_string(),
                     "transaction_id": Some(&signed.transaction).filter(|id| !id.is_empty()),
@@ -155,8 +165,10 @@ impl<L: Log> Reader<L> {
         let context = self.cache.context(&mut self.log, at, &request)?;
         let intent = context.intent(&self.log)?;
         let attestations = intent.iter().flat_map(|intent| &intent.statements).filter_map(Attestation::claimed);
-        let sooner =
-            attestations.map(|attestation| attestation.expires_at).filter(|end| (at.time..waiting.expires_at).contains(end)).min();
+        let sooner = attestations
+            .map(|attestation| attestation.expires_at)
+            .filter(|end| (at.time..waiting.expires_at).contains(end))
+            .min();
         let needs = match (intent, self.log.bundle(Some(waiting.bundle), at.time)?) {
             (Some(intent), Some(bundle)) => self.log.needs(&intent, &bundle, at.time)?,
             _ => Vec::new(),

@@ -23,6 +23,7 @@ pub const DEAD_AFTER_MS: u64 = 5 * 24 * PAUSE_MAX_MS;
 /// requested. `jitter` adds up to 10% of jitter, so that the nodes of a cluster do not retry together.
 pub fn next_try(failing_since: UnixMillis, now: UnixMillis, retry_after_ms: u64, jitter: u64) -> Option<UnixMillis> {
     let failed_ms = now.0.saturating_sub(failing_since.0);
-    let pause = (failed_ms / PAUSE_DIVISOR).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS).max(retry_after_ms.min(RETRY_AFTER_MAX_MS));
+    let pause =
+        (failed_ms / PAUSE_DIVISOR).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS).max(retry_after_ms.min(RETRY_AFTER_MAX_MS));
     (failed_ms < DEAD_AFTER_MS).then(|| now.plus(pause + jitter % (pause / 10)))
 }

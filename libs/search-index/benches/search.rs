@@ -4,7 +4,7 @@
 
 use serde_json::json;
 use std::time::Instant;
-use tally_activity::{Filter, Index, Scope, IndexEvent};
+use tally_activity::{Filter, Index, IndexEvent, Scope};
 use tally_domain::{Digest, UnixMillis};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, UserAccess};
@@ -19,12 +19,12 @@ fn hex(n: u64, digits: usize) -> String {
 
 fn events(n: u64) -> [(IndexEvent, RequestDetails); 2] {
     let data = json!({ "tenant": "acme", "key": "hot", "request": hex(n, 32), "intent": hex(n, 64), "action": "sign" });
-    let event = |kind| IndexEvent { kind, entry: n, time: UnixMillis(n * 30_000), data: data.clone(), reason: String::new() };
+    let event =
+        |kind| IndexEvent { kind, entry: n, time: UnixMillis(n * 30_000), data: data.clone(), reason: String::new() };
     let (asset, amount) = (Some("USDC".into()), Some(format!("{}.{:02}", n * 7_919 % 100_000, n % 100)));
     let (to, payee) = (format!("0x{}", hex(n % PAYEES, 40)), Some(format!("Vendor {} Ltd", n % PAYEES)));
     let payouts = vec![Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee }];
-    let details =
-        RequestDetails { note: format!("Invoice 2026-{n:07} for services"), summary: String::new(), payouts };
+    let details = RequestDetails { note: format!("Invoice 2026-{n:07} for services"), summary: String::new(), payouts };
     [(event(Kind::Submitted), details), (event(Kind::Signed), RequestDetails::default())]
 }
 
@@ -39,8 +39,10 @@ fn main() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("index");
     Index::open(&path).unwrap().fill((0..REQUESTS).flat_map(events)).unwrap();
-    let (index, hr) =
-        (Index::open(&path).unwrap(), Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), ..UserAccess::default() }));
+    let (index, hr) = (
+        Index::open(&path).unwrap(),
+        Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), ..UserAccess::default() }),
+    );
     println!("| search | found, of a page of 50 | ms |");
     for (name, scope, filter) in [
         ("the newest", &Scope::All, json!({})),

@@ -46,9 +46,11 @@ impl Index {
             let on_lists = listed.range((like.clone(), String::new())..).take_while(|(other, _)| *other == like);
             let lookalike =
                 on_lists.map(|(_, other)| other).chain(&paid).find(|other| !like.is_empty() && **other != address);
-            warnings
-                .alike
-                .extend(lookalike.filter(|_| warnings.alike.len() < NAMED_MAX).map(|lookalike| (address.clone(), lookalike.clone())));
+            warnings.alike.extend(
+                lookalike
+                    .filter(|_| warnings.alike.len() < NAMED_MAX)
+                    .map(|lookalike| (address.clone(), lookalike.clone())),
+            );
             if !paid.contains(&address) {
                 warnings.first_count += 1;
                 warnings.first.extend((warnings.first.len() < NAMED_MAX).then_some(address));

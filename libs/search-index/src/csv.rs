@@ -43,12 +43,16 @@ impl Index {
         after: &str,
         language: Language,
     ) -> Result<(String, String), ActivityError> {
-        let headings = || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
+        let headings =
+            || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
         let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
         for entry in self.search(scope, filter, after, PAGE, 0)? {
             let history = self.history(&entry)?;
-            let mut approvers: Vec<_> =
-                history.iter().filter(|event| event.kind == "request.approved").map(|event| event.who.as_str()).collect();
+            let mut approvers: Vec<_> = history
+                .iter()
+                .filter(|event| event.kind == "request.approved")
+                .map(|event| event.who.as_str())
+                .collect();
             approvers.sort_unstable();
             approvers.dedup();
             let head =

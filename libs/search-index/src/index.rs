@@ -1,7 +1,7 @@
 //! Opens the index file and keeps it up to date with the audit log.
 
-use crate::error::ActivityError;
 use crate::apply::{IndexEvent, apply};
+use crate::error::ActivityError;
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -107,9 +107,10 @@ impl Index {
             transaction.query_one("SELECT leaf, hash FROM position", [], |row| Ok((row.get(0)?, Digest(row.get(1)?))));
         let from = match last.optional()?.map(|(entry, hash): (i64, _)| (entry.cast_unsigned(), hash)) {
             Some((entry, hash)) if reader.entry_hash(entry)? == Some(hash) => entry + 1,
-            Some(_) => {
-                TABLES.iter().try_for_each(|table| transaction.execute_batch(&format!("DELETE FROM {table}"))).map(|()| 0)?
-            }
+            Some(_) => TABLES
+                .iter()
+                .try_for_each(|table| transaction.execute_batch(&format!("DELETE FROM {table}")))
+                .map(|()| 0)?,
             None => 0,
         };
         let page = reader.page(Position::at(from), end)?;
@@ -134,7 +135,10 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn fill(&mut self, all: impl Iterator<Item = (IndexEvent, tally_events::RequestDetails)>) -> Result<(), ActivityError> {
+    pub fn fill(
+        &mut self,
+        all: impl Iterator<Item = (IndexEvent, tally_events::RequestDetails)>,
+    ) -> Result<(), ActivityError> {
         let transaction = self.connection.transaction()?;
         for (indexed, details) in all {
             apply(&transaction, &indexed, || Ok(details))?;

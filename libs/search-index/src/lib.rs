@@ -6,18 +6,18 @@
 
 mod advice;
 mod amount;
+mod apply;
 mod csv;
 mod error;
 mod index;
 mod language;
 mod report;
 mod search;
-mod apply;
 
 pub use advice::PayeeWarnings;
+pub use apply::IndexEvent;
 pub use error::ActivityError;
 pub use index::Index;
 pub use language::Language;
-pub use report::{Period, Report, LogRoot, Table};
+pub use report::{LogRoot, Period, Report, Table};
 pub use search::{Entry, Filter, HistoryEvent, Payment, STATES, Scope};
-pub use apply::IndexEvent;

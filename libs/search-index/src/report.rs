@@ -194,7 +194,8 @@ impl Index {
         let paid = sums
             .into_iter()
             .map(|(label, (count, sum))| label.into_iter().chain([count.to_string(), sum.text()]).collect());
-        let [since, until] = [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
+        let [since, until] =
+            [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
         let title = format!("{}: {since} – {until} UTC", language.translate("Report"));
         Ok(Report { title, tables: tables(counts, paid.collect(), root, language), language })
     }
@@ -217,8 +218,9 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &LogRoot, language: Lang
         ("Approvals", "approved"),
         ("Rejections", "rejected"),
     ];
-    let total =
-        |(label, kind)| vec![language.translate(label), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()];
+    let total = |(label, kind)| {
+        vec![language.translate(label), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()]
+    };
     let days = days.into_iter().map(|(day, count)| vec![day, count.to_string()]);
     let refusals = refusals.into_iter().map(|((reason, rule), count)| {
         let meaning = Reason::parse(&reason).map(Reason::sentence).unwrap_or_default().to_owned();
@@ -249,7 +251,11 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &LogRoot, language: Lang
     ];
     for (id, title, Changes { rows, is_truncated }) in lists {
         let listed = table(id, title, &["Time (UTC)", "Item", "Key", "Detail", "Log entry"], rows.into(), None);
-        all.push(if is_truncated { Table { remark: language.translate("Only the newest are listed."), ..listed } } else { listed });
+        all.push(if is_truncated {
+            Table { remark: language.translate("Only the newest are listed."), ..listed }
+        } else {
+            listed
+        });
     }
     let LogRoot { node, size, root, checkpoint } = root;
     let command = format!(

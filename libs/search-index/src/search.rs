@@ -199,7 +199,8 @@ impl Conditions {
             "signed" => this.all.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
             state if STATES.contains(&state) => this.add("state = $", state.to_owned()),
             _ => {
-                let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, sent, final or unpaid";
+                let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, \
+                     sent, final or unpaid";
                 return Err(ActivityError::Filter { field: "state", expected });
             }
         }
@@ -293,8 +294,8 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
 }
 
 impl Index {
-    /// Returns the newest matching requests, each with up to `payments` payments. `after` is the [`Entry::page_token`] of
-    /// the last entry of the previous page, or empty.
+    /// Returns the newest matching requests, each with up to `payments` payments. `after` is the [`Entry::page_token`]
+    /// of the last entry of the previous page, or empty.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -368,7 +369,8 @@ impl Index {
             row.try_into().map(|(leaf, time, kind, who, detail)| HistoryEvent { leaf, time, kind, who, detail })
         };
         let mut query = self.connection.prepare_cached(sql)?;
-        let mut history = query.query_map(params![entry.place, HISTORY_MAX], to_event)?.collect::<Result<Vec<_>, _>>()?;
+        let mut history =
+            query.query_map(params![entry.place, HISTORY_MAX], to_event)?.collect::<Result<Vec<_>, _>>()?;
         history.reverse();
         Ok(history)
     }

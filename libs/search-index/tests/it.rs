@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use serde_json::{Value, json};
-use tally_activity::{Filter, Index, Language, Period, LogRoot, Scope, IndexEvent};
+use tally_activity::{Filter, Index, IndexEvent, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, UserAccess, View};
@@ -57,8 +57,13 @@ fn fixture() -> Fixture {
             let mut data =
                 json!({ "tenant": tenant, "key": key, "request": RequestId([n; 16]).to_string(), "action": "sign" });
             data.as_object_mut().unwrap().extend(more.as_object().cloned().unwrap_or_default());
-            let event =
-                IndexEvent { kind, entry: n.into(), time: UnixMillis(u64::from(n) * DAY_MS), data, reason: String::new() };
+            let event = IndexEvent {
+                kind,
+                entry: n.into(),
+                time: UnixMillis(u64::from(n) * DAY_MS),
+                data,
+                reason: String::new(),
+            };
             all.push((event, RequestDetails { note: note.into(), summary: String::new(), payouts: payouts.clone() }));
         }
     }

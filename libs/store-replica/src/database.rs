@@ -1,4 +1,5 @@
-//! Sessions with PostgreSQL: each belongs to one thread, connects when it is needed, and gives up on a server that hangs.
+//! Sessions with PostgreSQL: each belongs to one thread, connects when it is needed, and gives up on a server that
+//! hangs.
 //!
 //! Every statement is a transaction of its own. So no replica that is paused holds a lock, and no `COMMIT` can report
 //! success for a transaction that has failed (rust-postgres issue 1334).
@@ -29,8 +30,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A large statement's timeout grows by one second for each this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: behind a commit that waits for a standby, each try would otherwise leave a
-/// connection that waits too. The keepalives end the session of a machine that is gone.
+/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: behind a commit that waits for a standby, each try would otherwise
+/// leave a connection that waits too. The keepalives end the session of a machine that is gone.
 const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 
@@ -187,7 +188,12 @@ impl Session {
     }
 
     /// Like [`Self::rows`], for a statement that sends or fetches about `bytes` bytes.
-    pub fn rows_sized(&mut self, bytes: usize, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
+    pub fn rows_sized(
+        &mut self,
+        bytes: usize,
+        sql: &'static str,
+        values: Values<'_>,
+    ) -> Result<Vec<Row>, ReplicaError> {
         let timeout = RESPONSE_TIMEOUT + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
         self.with_link(|Link { client, prepared, runtime, .. }| {
             runtime.wait(timeout, async {
@@ -244,9 +250,12 @@ impl Session {
         if let Some(weakness) = server_settings.durability_risk(*durability) {
             return Err(ReplicaError::NotDurable(weakness));
         }
-        let pinned = self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server_settings.commit.as_str()));
-        link.runtime
-            .wait(RESPONSE_TIMEOUT, link.client.batch_execute(&(SESSION_SETUP.to_owned() + &pinned.unwrap_or_default())))?;
+        let pinned =
+            self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server_settings.commit.as_str()));
+        link.runtime.wait(
+            RESPONSE_TIMEOUT,
+            link.client.batch_execute(&(SESSION_SETUP.to_owned() + &pinned.unwrap_or_default())),
+        )?;
         // Ignore warnings from the login, such as one about a collation's version.
         link.warned.store(false, Ordering::Relaxed);
         Ok(link)
@@ -255,7 +264,9 @@ impl Session {
 
 impl Link {
     fn server_settings(&self) -> Result<ServerSettings, QueryError> {
-        self.runtime.wait(RESPONSE_TIMEOUT, async { ServerSettings::of(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?) })
+        self.runtime.wait(RESPONSE_TIMEOUT, async {
+            ServerSettings::of(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?)
+        })
     }
 }
 
@@ -268,7 +279,8 @@ where
     // This runs on the caller's thread and in message order, so a warning is recorded before its statement completes.
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
-            if matches!(message, AsyncMessage::Notice(db_error) if db_error.parsed_severity() == Some(Severity::Warning)) {
+            if matches!(message, AsyncMessage::Notice(db_error) if db_error.parsed_severity() == Some(Severity::Warning))
+            {
                 warned.store(true, Ordering::Relaxed);
             }
         }

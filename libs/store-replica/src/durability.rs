@@ -68,11 +68,16 @@ impl fmt::Display for DurabilityRisk {
         match self {
             Self::Off(setting) => write!(f, "`{setting}` is off; set it to on"),
             Self::Commit { actual, required } => {
-                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] requires", actual.as_str(), required.as_str())
+                write!(
+                    f,
+                    "`synchronous_commit` is {}; set it to {}, as [store] requires",
+                    actual.as_str(),
+                    required.as_str()
+                )
             }
             Self::NoStandby => f.write_str(
-                "`synchronous_standby_names` is empty; name a standby there. If the database has none that could take over, \
-                 or mirrors its disk by other means, set `synchronous_standby = false` under [store]",
+                "`synchronous_standby_names` is empty; name a standby there. If the database has none that could \
+                 take over, or mirrors its disk by other means, set `synchronous_standby = false` under [store]",
             ),
         }
     }

@@ -1,6 +1,6 @@
 //! Errors that stop a replica, with messages for its operator.
 
-use crate::{LeaseLoss, DurabilityRisk};
+use crate::{DurabilityRisk, LeaseLoss};
 use std::path::PathBuf;
 use tally_domain::ports::store::StoreError;
 
@@ -84,7 +84,11 @@ impl ReplicaError {
     pub fn is_database_error(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable { .. } | Self::Refused { .. } | Self::NotDurable(_) | Self::NoJournal | Self::Moving { .. }
+            Self::Unreachable { .. }
+                | Self::Refused { .. }
+                | Self::NotDurable(_)
+                | Self::NoJournal
+                | Self::Moving { .. }
         )
     }
 }

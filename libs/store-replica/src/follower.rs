@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::ports::store::tokens::Vault as _;
 use tally_store::SqliteStore;
-use tally_store::replica::{Position, SCHEMA, ReplicationStatus, Term};
+use tally_store::replica::{Position, ReplicationStatus, SCHEMA, Term};
 
 /// The polling interval of a command that waits for the lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -95,7 +95,8 @@ impl Follower {
         lease.check(replica)?;
         let is_caught_up = catch_up(session, replica, &replica.store, lease.head)?;
         let own = snapshot::position(&replica.store)?;
-        if lease.is_new_server || lease.is_expired || self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+        if lease.is_new_server || lease.is_expired || self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
+        {
             status::report(session, replica, own)?;
             self.reported_at = Some(Instant::now());
         }
@@ -122,7 +123,9 @@ impl Follower {
         let (listeners, sent_at) =
             (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::now());
         if !lease::take(session, (term, &replica.settings.address, &listeners), head, own)? {
-            return Ok(PollOutcome::Follows(status::replica_ahead(session, own)?.map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead)));
+            return Ok(PollOutcome::Follows(
+                status::replica_ahead(session, own)?.map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead),
+            ));
         }
         let ownership = Ownership::begin(replica.clone(), term, sent_at)?;
         if own != head {
@@ -147,7 +150,9 @@ impl Follower {
             match self.poll()? {
                 PollOutcome::Owns(ownership) => return Ok(ownership),
                 PollOutcome::Follows(FollowerState::Behind(None)) => until = Instant::now() + LEASE + REPORT_INTERVAL,
-                PollOutcome::Follows(FollowerState::OtherReplicaAhead(replica)) => return Err(ReplicaError::ReplicaAhead { replica }),
+                PollOutcome::Follows(FollowerState::OtherReplicaAhead(replica)) => {
+                    return Err(ReplicaError::ReplicaAhead { replica });
+                }
                 PollOutcome::Follows(FollowerState::TooOld) => return Err(ReplicaError::TooOld),
                 PollOutcome::Follows(state) if Instant::now() > until => {
                     let holder = state.holder().map_or("another replica", |holder| &holder.address);

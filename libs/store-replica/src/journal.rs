@@ -28,7 +28,8 @@ pub fn seal(key: &JournalKey, entry: &Entry) -> Result<Vec<u8>, ReplicaError> {
 /// the owner row, and READ COMMITTED then rechecks its new version ("Transaction Isolation" in PostgreSQL's manual).
 pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
     let sql = concat!(
-        "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + octet_length($3::bytea), until = ",
+        "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + \
+         octet_length($3::bytea), until = ",
         lease_end!(),
         " WHERE term = $1 AND head = $2::bigint - 1 RETURNING head)
          INSERT INTO tally_journal (seq, term, sealed) SELECT head, $1, $3 FROM owner RETURNING seq"

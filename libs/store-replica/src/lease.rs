@@ -63,7 +63,10 @@ impl Lease {
         self.check_node(&replica.settings.node)?;
         match self.state {
             State::Moving => Err(ReplicaError::Moving { by: self.holder.clone() }),
-            State::Moved if self.holder == replica.settings.address || replica.store.replication_status()? == ReplicationStatus::Standalone => {
+            State::Moved
+                if self.holder == replica.settings.address
+                    || replica.store.replication_status()? == ReplicationStatus::Standalone =>
+            {
                 Err(ReplicaError::MovedHere)
             }
             State::Moved => Err(ReplicaError::MovedOut { to: self.holder.clone() }),

@@ -1,5 +1,5 @@
-//! Replicas of one node. Each has the whole store in a SQLite file of its own; PostgreSQL holds the journal of the owner's
-//! changes, a snapshot, and the lease (`docs/adr/0027-replicas-share-a-journal.md`).
+//! Replicas of one node. Each has the whole store in a SQLite file of its own; PostgreSQL holds the journal of the
+//! owner's changes, a snapshot, and the lease (`docs/adr/0027-replicas-share-a-journal.md`).
 //!
 //! Does: grants [`Ownership`] to one replica at a time, and rejects appends from any other. Keeps a [`Follower`]'s copy
 //! up to date. Detects a database that has lost commits, and restores them. Moves a store [in](move_in) and
@@ -15,23 +15,23 @@ mod error;
 mod follower;
 mod journal;
 mod lease;
-mod store_move;
 mod owner;
 mod snapshot;
 mod status;
+mod store_move;
 #[cfg(feature = "testing")]
 pub mod testing;
 
 pub use cipher::JournalKey;
 pub use database::Database;
-pub use durability::{Durability, SynchronousCommit, DurabilityRisk};
+pub use durability::{Durability, DurabilityRisk, SynchronousCommit};
 pub use error::ReplicaError;
 pub use follower::{Follower, FollowerState, LeaseHolder, PollOutcome};
 pub use lease::LEASE;
-pub use store_move::{MoveProof, check_move_in, move_in, move_out};
 pub use owner::{LeaseLoss, Ownership};
 pub use snapshot::SNAPSHOT_AFTER_BYTES;
 pub use status::{ReplicaStatus, Status};
+pub use store_move::{MoveProof, check_move_in, move_in, move_out};
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -81,9 +81,11 @@ pub struct Ownership {
 impl Ownership {
     pub(crate) fn begin(replica: Arc<Replica>, term: Term, sent_at: u64) -> Result<Self, ReplicaError> {
         let (lost, appends, status) = Default::default();
-        let state = Arc::new(LeaseState { term, renewed: sent_at.into(), lost, starting: true.into(), appends, status });
+        let state =
+            Arc::new(LeaseState { term, renewed: sent_at.into(), lost, starting: true.into(), appends, status });
         let (shared, thread_replica) = (state.clone(), replica.clone());
-        let keeper = std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
+        let keeper =
+            std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
         Ok(Self { state, replica, keeper: Some(keeper.map_err(|_| ReplicaError::System { what: "thread" })?) })
     }
 
@@ -107,8 +109,8 @@ impl Ownership {
         self.state.starting.store(false, Ordering::Relaxed);
     }
 
-    /// Checks that this replica is still the owner, as far as it knows. Safety does not rest on this, but on the term in
-    /// each append.
+    /// Checks that this replica is still the owner, as far as it knows. Safety does not rest on this, but on the term
+    /// in each append.
     ///
     /// # Errors
     /// [`ReplicaError::LeaseLost`], from then on.

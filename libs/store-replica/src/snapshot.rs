@@ -97,7 +97,12 @@ pub fn is_due(session: &mut Session, replica: &Replica) -> Result<bool, ReplicaE
 
 /// Stores the replica's copy as the newest snapshot, and deletes the data that this makes obsolete. If the copy is
 /// ahead of the journal, the journal's head advances to it.
-pub fn create(session: &mut Session, replica: &Replica, term: Term, may_continue: ContinueCheck<'_>) -> Result<(), ReplicaError> {
+pub fn create(
+    session: &mut Session,
+    replica: &Replica,
+    term: Term,
+    may_continue: ContinueCheck<'_>,
+) -> Result<(), ReplicaError> {
     let scratch = ScratchDir::new(replica, "snapshot-out")?;
     let path = scratch.file();
     replica.store.save_copy(&path)?;
@@ -115,7 +120,8 @@ pub fn create(session: &mut Session, replica: &Replica, term: Term, may_continue
         session.rows_sized(sealed.len(), sql, &[&new.id, &number.cast_signed(), &sealed])?;
     }
     // Read the snapshot back before deleting anything that it replaces.
-    (0..new.chunks()).try_for_each(|number| may_continue().and_then(|()| read_chunk(session, replica, &new, number).map(drop)))?;
+    (0..new.chunks())
+        .try_for_each(|number| may_continue().and_then(|()| read_chunk(session, replica, &new, number).map(drop)))?;
     publish(session, &new, position, term)?;
     tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
     // Keep the entries since the previous snapshot, for followers that are slightly behind.
@@ -150,13 +156,24 @@ fn delete_unlisted(session: &mut Session, term: Term) -> Result<(), ReplicaError
 }
 
 /// Writes a snapshot to the scratch folder's file.
-pub fn fetch(session: &mut Session, replica: &Replica, snapshot: &Snapshot, to: &ScratchDir) -> Result<(), ReplicaError> {
+pub fn fetch(
+    session: &mut Session,
+    replica: &Replica,
+    snapshot: &Snapshot,
+    to: &ScratchDir,
+) -> Result<(), ReplicaError> {
     let path = to.file();
     let mut file = File::create(&path).map_err(file_error(&path))?;
-    (0..snapshot.chunks()).try_for_each(|n| file.write_all(&read_chunk(session, replica, snapshot, n)?).map_err(file_error(&path)))
+    (0..snapshot.chunks())
+        .try_for_each(|n| file.write_all(&read_chunk(session, replica, snapshot, n)?).map_err(file_error(&path)))
 }
 
-fn read_chunk(session: &mut Session, replica: &Replica, snapshot: &Snapshot, number: u64) -> Result<Vec<u8>, ReplicaError> {
+fn read_chunk(
+    session: &mut Session,
+    replica: &Replica,
+    snapshot: &Snapshot,
+    number: u64,
+) -> Result<Vec<u8>, ReplicaError> {
     let sql = "SELECT sealed FROM tally_piece WHERE snapshot = $1 AND number = $2";
     let row = session.rows_sized(CHUNK_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop();
     let row =

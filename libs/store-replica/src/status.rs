@@ -2,7 +2,7 @@
 
 use crate::database::Session;
 use crate::lease::number;
-use crate::{Replica, ReplicaError, DurabilityRisk};
+use crate::{DurabilityRisk, Replica, ReplicaError};
 use std::time::Duration;
 use tally_store::replica::{Position, SCHEMA};
 
@@ -52,7 +52,8 @@ pub fn report(session: &mut Session, replica: &Replica, own: Position) -> Result
 
 /// Returns a replica that has reported a position ahead of `own`.
 pub fn replica_ahead(session: &mut Session, own: Position) -> Result<Option<String>, ReplicaError> {
-    let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY seq DESC LIMIT 1";
+    let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY \
+         seq DESC LIMIT 1";
     Ok(session.rows(sql, &[&own.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
 }
 

@@ -49,11 +49,13 @@ pub fn move_in<T, E: From<ReplicaError>>(
     check_not_outdated(replica)?;
     let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
     session.script(include_str!("tables.sql"))?;
-    let was_standalone = !matches!(store.replication_status().map_err(ReplicaError::from)?, ReplicationStatus::Replica(_));
+    let was_standalone =
+        !matches!(store.replication_status().map_err(ReplicaError::from)?, ReplicationStatus::Replica(_));
     // Do this first, so that the file can never run standalone while a replica may start from the database.
     let head = store.start_journal(term).map_err(ReplicaError::from)?;
-    let proof =
-        upload(&mut session, replica, head).map_err(E::from).and_then(|()| verify_rebuilt(&mut session, replica, head, check));
+    let proof = upload(&mut session, replica, head)
+        .map_err(E::from)
+        .and_then(|()| verify_rebuilt(&mut session, replica, head, check));
     if proof.is_err() && was_standalone {
         store.make_standalone().map_err(ReplicaError::from)?;
     }

@@ -1,4 +1,5 @@
-//! Real PostgreSQL servers for tests, each on a private port and in a private folder, and a relay that breaks connections.
+//! Real PostgreSQL servers for tests, each on a private port and in a private folder, and a relay that breaks
+//! connections.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::missing_panics_doc, reason = "tests fail loudly")]
 
 mod ports;

@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tally_audit::{Event, EventBody};
 use tally_domain::ports::store::tokens::Vault as _;
-use tally_domain::ports::store::{AttemptId, ReserveId, WriteBatch, Store as _, Write};
+use tally_domain::ports::store::{AttemptId, ReserveId, Store as _, Write, WriteBatch};
 use tally_domain::{Action, Attempt, ClientId, Digest, Incarnation, NodeName, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 
@@ -201,7 +201,8 @@ impl FilledStore {
     fn print(&self, smallest: &Self, fsync: f64) {
         let all: f64 = self.sequential.iter().map(|times| ms(times)).sum();
         let smallest_total: f64 = smallest.sequential.iter().map(|times| ms(times)).sum();
-        let batches: Vec<_> = BATCH_NAMES.iter().zip(&self.sequential).map(|(batch, t)| format!("{batch} {:.3}", ms(t))).collect();
+        let batches: Vec<_> =
+            BATCH_NAMES.iter().zip(&self.sequential).map(|(batch, t)| format!("{batch} {:.3}", ms(t))).collect();
         println!(
             "{} requests, p50 ms: {}; all four {all:.3}, {:.2} times that of {}, {:.2} times four fsyncs",
             self.requests,

@@ -45,12 +45,12 @@ struct FilledStore {
 fn filled(tokens: u64) -> FilledStore {
     let (dir, path) = database();
     let store = SqliteStore::open(&path).unwrap();
-    fits(&store, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));
+    assert_commits(&store, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));
     let mut batch_times = Vec::new();
     for batch in (0..tokens).collect::<Vec<_>>().chunks(GROUP) {
         let rows = batch.iter().map(|n| new_token(*n, *n)).collect();
         let began = Instant::now();
-        fits(&store, put(&reusing(), rows));
+        assert_commits(&store, put(&reusing(), rows));
         batch_times.push(began.elapsed());
     }
     let last = batch_times.split_off(batch_times.len() - batch_times.len().min(200));

@@ -2,25 +2,25 @@
 //! caller rolls all of them back.
 
 use crate::approvals;
+use crate::bucket_names;
 use crate::bundle;
 use crate::checks;
-use crate::reservations;
 use crate::epoch;
 use crate::freeze;
-use crate::state_sync;
 use crate::hsm_backup::track;
 use crate::kek;
-use crate::retirement;
-use crate::bucket_names;
 use crate::outbox;
 use crate::read::log_size;
+use crate::reservations;
+use crate::retirement;
 use crate::sql::run;
+use crate::state_sync;
 use crate::tables::SqlTables;
 use crate::vault;
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::rules::{self, Edit, FRONTIER_EVERY};
-use tally_domain::ports::store::{AttemptId, Committed, ReserveId, WriteBatch, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 /// Applies a write batch, stopping at the first error.

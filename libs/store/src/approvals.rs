@@ -5,7 +5,9 @@ use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::rules::Objections;
-use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, StoreError, PendingApprovalRow};
+use tally_domain::ports::store::{
+    ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, PendingApprovalRow, StoreError,
+};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 

@@ -8,7 +8,7 @@
 //! SQLite's `wal.c`). This thread therefore syncs the file itself. After a failed fsync, the log is the only good copy
 //! of those pages, and must stay unchanged until the store is reopened.
 
-use crate::sql::{checkpoint_wal, truncate_wal, sqlite_error, is_failed_fsync};
+use crate::sql::{checkpoint_wal, is_failed_fsync, sqlite_error, truncate_wal};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::Wal;
@@ -134,7 +134,8 @@ impl Checkpointer {
 
 /// The error of every write after a failed fsync.
 pub fn failed_fsync(error: &impl std::fmt::Display) -> StoreError {
-    let what = format!("fsync failed ({error}); restart the node to learn which of its last write batches are on the disk");
+    let what =
+        format!("fsync failed ({error}); restart the node to learn which of its last write batches are on the disk");
     StoreError::Unavailable { detail: what }
 }
 

@@ -7,7 +7,7 @@ pub mod track;
 
 use crate::SqliteStore;
 use crate::read::{name, number};
-use crate::sql::{all, column, sqlite_error, first, run};
+use crate::sql::{all, column, first, run, sqlite_error};
 use rusqlite::{Connection, params};
 use std::sync::PoisonError;
 use tally_domain::ports::store::StoreError;
@@ -56,7 +56,12 @@ fn put_copy(c: &Connection, copy: &KeyCopy) -> Result<(), StoreError> {
     run(c, sql, params![copy.object, copy.recovery_key, copy.carrier, copy.wrapped, copy.public_key]).map(|_| ())
 }
 
-fn mark_saved(c: &Connection, name: &KeyName, pages: &[(u32, SavedFile)], key: Option<SavedFile>) -> Result<(), StoreError> {
+fn mark_saved(
+    c: &Connection,
+    name: &KeyName,
+    pages: &[(u32, SavedFile)],
+    key: Option<SavedFile>,
+) -> Result<(), StoreError> {
     for (page, file) in pages {
         let sql = "UPDATE backup_page SET saved = ?3, file = ?4
                    WHERE domain = (SELECT domain FROM backup_key WHERE name = ?1) AND page = ?2";

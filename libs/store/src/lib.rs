@@ -13,23 +13,23 @@
 
 mod apply;
 mod approvals;
+mod bucket_names;
 mod bundle;
 mod checkpointer;
 mod checks;
-mod reservations;
 mod epoch;
 mod freeze;
-mod state_sync;
 mod hsm_backup;
 mod kek;
-mod retirement;
-mod bucket_names;
 mod migrate;
 mod open;
 mod outbox;
 mod read;
 pub mod replica;
+mod reservations;
+mod retirement;
 mod sql;
+mod state_sync;
 mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -43,15 +43,15 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::activation::BundleName;
-use tally_domain::reservation::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead,
-    PendingCheck, RequestRow, WriteBatch, Store, StoreError, UnfreezeRow, VetoRow, PendingApprovalRow,
+    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
+    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
 };
-use tally_domain::{Digest, Incarnation, KeyName, BucketId, NodeName, RequestId, Tenant};
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use writer::{Role, Writer};
 
 /// Options for opening a store.
@@ -59,7 +59,8 @@ use writer::{Role, Writer};
 pub struct Options {
     /// Quota of the database file in pages of 4 KiB; none means the disk is the limit.
     pub max_pages: Option<u32>,
-    /// Open the store as one of a node's [replicas](replica). It accepts no write batch before [`SqliteStore::become_owner`].
+    /// Open the store as one of a node's [replicas](replica). It accepts no write batch before
+    /// [`SqliteStore::become_owner`].
     pub replica: bool,
 }
 

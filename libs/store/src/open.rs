@@ -4,7 +4,7 @@ use crate::Options;
 use crate::checkpointer::Checkpointer;
 use crate::migrate::migrate;
 use crate::replica::history;
-use crate::sql::{truncate_wal, sqlite_error};
+use crate::sql::{sqlite_error, truncate_wal};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use std::ffi::OsString;
@@ -33,8 +33,8 @@ const CACHE_KIB: i64 = 16 * 1024;
 const FILE_MODE: u32 = 0o600;
 
 /// A replica's copy that ran standalone would be a second node with the same identity.
-const MOVED: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the configuration, or \
-                     move the store back with `tallyd --store-to sqlite`";
+const MOVED: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the \
+     configuration, or move the store back with `tallyd --store-to sqlite`";
 
 /// The parts of an open store.
 pub struct StoreParts {
@@ -79,7 +79,8 @@ pub fn open(path: &Path, options: &Options) -> Result<StoreParts, StoreError> {
         let reader = connect(&path).map_err(in_file)?;
         reader.pragma_update(None, "query_only", true).map_err(sqlite_error).map(|()| reader)
     };
-    let (reader, exporter, outbox, checkpoint_connection) = (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
+    let (reader, exporter, outbox, checkpoint_connection) =
+        (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
     configure_durability(&checkpoint_connection).map_err(in_file)?;
     let file = File::open(&path).map_err(|e| io_error(&path, &e))?;
     let checkpointer = Checkpointer::new(&mut writer, checkpoint_connection, file).map_err(in_file)?;
@@ -146,16 +147,21 @@ pub fn connect(path: &Path) -> Result<Connection, StoreError> {
 /// Enables WAL mode with an fsync at each commit. Reads the settings back, because SQLite silently ignores a pragma
 /// that it cannot apply.
 fn configure_durability(c: &Connection) -> Result<(), StoreError> {
-    let mode: String = c.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0)).map_err(sqlite_error)?;
+    let mode: String =
+        c.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0)).map_err(sqlite_error)?;
     c.pragma_update(None, "synchronous", "FULL").map_err(sqlite_error)?;
     // Overwrite deleted data, because the keys that encrypted a deleted card number still exist.
-    let overwrites: i64 = c.pragma_update_and_check(None, "secure_delete", true, |row| row.get(0)).map_err(sqlite_error)?;
+    let overwrites: i64 =
+        c.pragma_update_and_check(None, "secure_delete", true, |row| row.get(0)).map_err(sqlite_error)?;
     let synchronous: i64 = c.pragma_query_value(None, "synchronous", |row| row.get(0)).map_err(sqlite_error)?;
     if mode == "wal" && synchronous == 2 && overwrites == 1 {
         Ok(())
     } else {
         Err(StoreError::Unavailable {
-            detail: format!("SQLite cannot enable durable writes for this file (journal {mode}, sync {synchronous}, overwriting {overwrites})"),
+            detail: format!(
+                "SQLite cannot enable durable writes for this file (journal {mode}, sync {synchronous}, overwriting \
+                 {overwrites})"
+            ),
         })
     }
 }
@@ -177,7 +183,8 @@ fn recover_wal(c: &Connection) -> Result<(), StoreError> {
     truncate_wal(c).unwrap_or_else(|e| Err(sqlite_error(e))).map_err(|e| match e {
         StoreError::Unavailable { detail: what } => StoreError::Unavailable {
             detail: format!(
-                "the last writes cannot be made durable ({what}); stop other programs that read this file, check the disk for faults and start again"
+                "the last writes cannot be made durable ({what}); stop other programs that read this file, check the \
+                 disk for faults and start again"
             ),
         },
         other => other,

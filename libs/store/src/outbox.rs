@@ -12,7 +12,8 @@ use tally_domain::{Digest, FreezeName, RequestId, Scope, SinkName, Tenant, UnixM
 pub fn put(c: &Connection, row: &SinkRow) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO sink (name, leaf, slot, since, failing_since) VALUES (?1, ?2, ?3, ?4, ?5)";
     let failing_since = row.failing_since.map(|since| since.0.cast_signed());
-    run(c, sql, params![row.name.as_str(), row.entry_index.cast_signed(), row.slot, row.since, failing_since]).map(|_| ())
+    run(c, sql, params![row.name.as_str(), row.entry_index.cast_signed(), row.slot, row.since, failing_since])
+        .map(|_| ())
 }
 
 impl SqliteStore {

@@ -2,8 +2,8 @@
 //! [`Journal`]. Followers run the same SQL statements.
 //!
 //! Entries are numbered, and each belongs to a term: one replica's time as the owner. An owner never writes two entries
-//! with one number, so two stores with the same [`Position`] have the same rows (Ongaro and Ousterhout, "In Search of an
-//! Understandable Consensus Algorithm", 2014, the log matching property).
+//! with one number, so two stores with the same [`Position`] have the same rows (Ongaro and Ousterhout, "In Search of
+//! an Understandable Consensus Algorithm", 2014, the log matching property).
 
 pub(crate) mod changes;
 mod copy;
@@ -142,7 +142,10 @@ impl SqliteStore {
         handle.transact(|c| {
             entries.iter().try_for_each(|entry| {
                 if history::replication_status(c)? != ReplicationStatus::Replica(entry.after) {
-                    return Err(damaged(format!("entry {} does not follow this copy's last entry", entry.position().seq)));
+                    return Err(damaged(format!(
+                        "entry {} does not follow this copy's last entry",
+                        entry.position().seq
+                    )));
                 }
                 Changes::read(&entry.changes)?.run(c)?;
                 history::advance(c, entry.position())
@@ -161,14 +164,20 @@ impl SqliteStore {
         self.become_owner_with(term, journal, &MIGRATIONS)
     }
 
-    pub(crate) fn become_owner_with(&self, term: Term, journal: Box<dyn Journal>, scripts: &[&str]) -> Result<(), StoreError> {
+    pub(crate) fn become_owner_with(
+        &self,
+        term: Term,
+        journal: Box<dyn Journal>,
+        scripts: &[&str],
+    ) -> Result<(), StoreError> {
         let mut handle = self.writer.handle();
         let ReplicationStatus::Replica(head) = history::replication_status(&handle.connection)? else {
             return Err(StoreError::Unavailable { detail: "the file is not a replica's copy".into() });
         };
         let mut owner = Owner { journal, term, head };
         for (schema, script) in migrate::missing(&handle.connection, scripts)? {
-            let tx = handle.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
+            let tx =
+                handle.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
             let changes = Changes::migration(schema, script);
             changes.run(&tx)?;
             owner.publish(&tx, &changes)?;

@@ -6,15 +6,20 @@ mod totals;
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
-use tally_domain::reservation::{Claimant, INTERVALS_MAX, BucketLedger, Units, VotedReservation, horizon_ms, largest_reservation};
 use tally_domain::ports::store::{ReservationKey, StoreError, rules};
-use tally_domain::{Reservations, Digest, Interval, BucketReservation, BucketId, RequestId, UnixMillis};
+use tally_domain::reservation::{
+    BucketLedger, Claimant, INTERVALS_MAX, Units, VotedReservation, horizon_ms, largest_reservation,
+};
+use tally_domain::{BucketId, BucketReservation, Digest, Interval, RequestId, Reservations, UnixMillis};
 
 const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
 
 /// Stores the reservations in all their buckets. If one is refused, the caller rolls back the whole write batch.
 pub fn reserve(c: &Connection, by: &Claimant, reservations: &Reservations) -> Result<(), StoreError> {
-    reservations.buckets().iter().try_for_each(|reservation| reserve_in_bucket(c, by, reservation, reservations.issued_at()))
+    reservations
+        .buckets()
+        .iter()
+        .try_for_each(|reservation| reserve_in_bucket(c, by, reservation, reservations.issued_at()))
 }
 
 /// Reads all reservations in a limit bucket.
@@ -26,7 +31,12 @@ fn all_ranges(c: &Connection, bucket: &BucketId) -> Result<Vec<RangeRow>, StoreE
     all(c, &format!("{COLUMNS} WHERE line = ?1"), [bucket.0.0], range)
 }
 
-fn reserve_in_bucket(c: &Connection, by: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<(), StoreError> {
+fn reserve_in_bucket(
+    c: &Connection,
+    by: &Claimant,
+    reservation: &BucketReservation,
+    issued_at: UnixMillis,
+) -> Result<(), StoreError> {
     let bucket = reservation.bucket();
     let bucket_totals = bucket_totals(c, &bucket)?;
     let own = of_claimant(c, &bucket, &by.exclusion_key)?;
@@ -48,7 +58,8 @@ fn reserve_in_bucket(c: &Connection, by: &Claimant, reservation: &BucketReservat
     let pruned_before = state.pruned_before();
     let reserved = totals::without_pruned(c, &bucket, pruned_before, reserved)?;
     put_totals(c, &bucket, BucketTotals { pruned_before, sizes, reserved })?;
-    run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![bucket.0.0, pruned_before.0.cast_signed()]).map(|_| ())
+    run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![bucket.0.0, pruned_before.0.cast_signed()])
+        .map(|_| ())
 }
 
 /// Stores a reservation that another node has voted for.
@@ -67,7 +78,11 @@ pub fn record_pruned(c: &Connection, bucket: &BucketId, time: UnixMillis) -> Res
 
 /// Lists the reservations of all buckets after a cursor. Reads enough ranges for the first `limit` reservations to be
 /// complete.
-pub fn list(c: &Connection, after: Option<ReservationKey>, limit: u32) -> Result<Vec<(BucketId, VotedReservation)>, StoreError> {
+pub fn list(
+    c: &Connection,
+    after: Option<ReservationKey>,
+    limit: u32,
+) -> Result<Vec<(BucketId, VotedReservation)>, StoreError> {
     let sql = "SELECT once, request, nth, from_unit, to_unit, first, last, line FROM claim INDEXED BY claim_by_claimant
                WHERE once >= ?1 AND (once, line, request, nth) > (?1, ?2, ?3, ?4)
                ORDER BY once, line, request, nth, from_unit LIMIT ?5 * ?6";
@@ -78,9 +93,13 @@ pub fn list(c: &Connection, after: Option<ReservationKey>, limit: u32) -> Result
     let ranges = all(c, sql, bounds, |row| Ok((BucketId(Digest(column(row, 7)?)), range(row)?)))?;
     let mut reservations: Vec<(BucketId, VotedReservation)> = Vec::new();
     for (bucket, RangeRow { by, nth, interval, first, last }) in ranges {
-        match reservations.last_mut().filter(|(previous_bucket, voted)| (*previous_bucket, &voted.claimant, voted.nth) == (bucket, &by, nth)) {
+        match reservations
+            .last_mut()
+            .filter(|(previous_bucket, voted)| (*previous_bucket, &voted.claimant, voted.nth) == (bucket, &by, nth))
+        {
             Some((_, voted)) => voted.intervals.push(interval),
-            None => reservations.push((bucket, VotedReservation { claimant: by, nth, intervals: vec![interval], first, last })),
+            None => reservations
+                .push((bucket, VotedReservation { claimant: by, nth, intervals: vec![interval], first, last })),
         }
     }
     reservations.truncate(limit as usize);
@@ -194,7 +213,12 @@ fn counts_from(at: UnixMillis, horizon: u64) -> i64 {
 }
 
 /// Returns every range of other claimants that overlaps the reservation.
-fn overlapping_ranges(c: &Connection, by: &Claimant, reservation: &BucketReservation, size_classes: i64) -> Result<Vec<RangeRow>, StoreError> {
+fn overlapping_ranges(
+    c: &Connection,
+    by: &Claimant,
+    reservation: &BucketReservation,
+    size_classes: i64,
+) -> Result<Vec<RangeRow>, StoreError> {
     let sql =
         format!("{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
     let mut ranges = Vec::new();

@@ -2,15 +2,16 @@
 
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, first, run};
-use crate::{SqliteStore, reservations, bucket_names};
+use crate::{SqliteStore, bucket_names, reservations};
 use rusqlite::{Connection, Row, params};
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::reservation::VotedReservation;
 use tally_domain::ports::store::rules::{Read, RequestRef};
 use tally_domain::ports::store::{
-    ReservationKey, StateSyncRow, StateSyncWrite, StateSyncStore, BucketRow, RequestIdRow, StoreError, SyncSourceRow, SyncedKeyName,
+    BucketRow, RequestIdRow, ReservationKey, StateSyncRow, StateSyncStore, StateSyncWrite, StoreError, SyncSourceRow,
+    SyncedKeyName,
 };
-use tally_domain::{Action, Digest, KeyName, BucketId, RequestId, UnixMillis};
+use tally_domain::reservation::VotedReservation;
+use tally_domain::{Action, BucketId, Digest, KeyName, RequestId, UnixMillis};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {
@@ -21,7 +22,8 @@ pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {
         StateSyncWrite::Progress(row) => {
             let sql = "INSERT OR REPLACE INTO teller (teller, next, pages, ids, claims, names)
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-            let [pages, ids, reservations, names] = [row.pages, row.ids, row.reservations, row.names].map(u64::cast_signed);
+            let [pages, ids, reservations, names] =
+                [row.pages, row.ids, row.reservations, row.names].map(u64::cast_signed);
             run(c, sql, params![row.sync_source.as_str(), row.next, pages, ids, reservations, names]).map(drop)
         }
         // The rules turn it into another edit.
@@ -80,7 +82,8 @@ pub fn synced_name(c: &Connection, key: &KeyName) -> Read<Vec<SyncedKeyName>> {
 }
 
 fn bound_row(row: &Row<'_>) -> Read<InheritedRequest> {
-    InheritedRequest::from_bytes(&column::<Vec<u8>>(row, 0)?).ok_or_else(|| damaged("table bound_request: invalid body"))
+    InheritedRequest::from_bytes(&column::<Vec<u8>>(row, 0)?)
+        .ok_or_else(|| damaged("table bound_request: invalid body"))
 }
 
 /// The query parameters for a page of requests. No tenant has an empty name, so that sorts before all rows.
@@ -135,7 +138,11 @@ impl StateSyncStore for SqliteStore {
         let (c, after) = (self.reader(), after.map(|bucket| bucket.0.0.to_vec()).unwrap_or_default());
         all(&c, "SELECT line, forgotten FROM line WHERE line > ?1 ORDER BY line LIMIT ?2", (after, limit), |row| {
             let bucket = BucketId(Digest(column(row, 0)?));
-            Ok(BucketRow { bucket, pruned_before: UnixMillis(number(row, 1)?), named: bucket_names::name_of(&c, bucket)? })
+            Ok(BucketRow {
+                bucket,
+                pruned_before: UnixMillis(number(row, 1)?),
+                named: bucket_names::name_of(&c, bucket)?,
+            })
         })
     }
 

@@ -2,17 +2,17 @@
 
 use crate::read::{self, number};
 use crate::sql::{column, first};
-use crate::{approvals, bundle, checks, freeze, state_sync, kek, retirement};
+use crate::{approvals, bundle, checks, freeze, kek, retirement, state_sync};
 use rusqlite::{Connection, Params, params};
 use tally_domain::activation::BundleName;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, KeyBlockers, StoredAttempt, Tables,
+    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, EpochRow, StateSyncRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
+    ApprovalRow, AttemptId, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow, StateSyncRow,
     SyncSourceRow, SyncedKeyName,
 };
 use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};

@@ -4,16 +4,16 @@ use crate::SqliteStore;
 use crate::apply::apply;
 use crate::migrate::{MIGRATIONS, migrate};
 use crate::replica::{Journal, Term, history};
-use crate::sql::{all, column, sqlite_error, first, run};
+use crate::sql::{all, column, first, run, sqlite_error};
 use crate::vault::{keks, read as vault};
-use crate::{approvals, bundle, checks, reservations, freeze, kek, retirement, bucket_names, read};
+use crate::{approvals, bucket_names, bundle, checks, freeze, kek, read, reservations, retirement};
 use rusqlite::types::Value;
 use rusqlite::{Connection, params};
 use std::fmt::Write as _;
 use tally_domain::ports::store::tokens::RotationKind;
-use tally_domain::ports::store::{WriteBatch, StoreError};
+use tally_domain::ports::store::{StoreError, WriteBatch};
 use tally_domain::token::{Fingerprint, IndexKeyNumber, TokenDomain};
-use tally_domain::{Digest, BucketId, NodeName, RequestId, Subject, Tenant};
+use tally_domain::{BucketId, Digest, NodeName, RequestId, Subject, Tenant};
 
 /// The identifiers of the rows to read.
 pub struct RowIds {
@@ -126,7 +126,12 @@ impl TamperableDb {
     ///
     /// # Errors
     /// An error of SQLite that no changed cell has caused.
-    pub fn tamper(&mut self, changes: &[Change], names: &RowIds, next: &WriteBatch) -> Result<Option<TamperOutcome>, StoreError> {
+    pub fn tamper(
+        &mut self,
+        changes: &[Change],
+        names: &RowIds,
+        next: &WriteBatch,
+    ) -> Result<Option<TamperOutcome>, StoreError> {
         let tx = self.connection.transaction().map_err(sqlite_error)?;
         let mut changed = Vec::new();
         for change in changes {
@@ -176,7 +181,8 @@ impl Table {
             Cell::Of(other) => (value(i64::from(*other) % rows)?, false),
         };
         let expression = if text { "CAST(?1 AS TEXT)" } else { "?1" };
-        let quoted_value = first(c, &format!("SELECT quote({expression})"), params![to], |row| column::<String>(row, 0))?;
+        let quoted_value =
+            first(c, &format!("SELECT quote({expression})"), params![to], |row| column::<String>(row, 0))?;
         let before = at(row)?;
         let which = format!("({key}) = (SELECT {key} FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?2)");
         run(c, &format!("UPDATE {name} SET {cell} = {expression} WHERE {which}"), params![to, row])?;

@@ -16,10 +16,10 @@ use rusqlite::{Connection, Row, params};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, RequiredDomainState};
 use tally_domain::ports::store::tokens::{
-    DataKeyRow, DomainKekRow, DomainRow, KeyToDestroy, ImportRow, IndexKeyRow, RotationKind, RotationRow, TokenRow, Vault,
-    VaultConflict, VaultWrite,
+    DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, RotationKind, RotationRow, TokenRow,
+    Vault, VaultConflict, VaultWrite,
 };
-use tally_domain::token::{DomainState, Fingerprint, IndexKeyNumber, Reuse, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, DomainState, Fingerprint, IndexKeyNumber, Reuse, TokenDomain};
 use tally_domain::{RequestId, Subject};
 
 /// Applies one write.

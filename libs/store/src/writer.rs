@@ -5,14 +5,14 @@ use crate::apply::apply;
 use crate::checkpointer::{CheckpointThread, Checkpointer, failed_fsync};
 use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
-use crate::sql::{restart_transaction, sqlite_error, is_failed_fsync};
+use crate::sql::{is_failed_fsync, restart_transaction, sqlite_error};
 use futures_channel::oneshot;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use tally_domain::ports::Pending;
-use tally_domain::ports::store::{Committed, WriteBatch, StoreError};
+use tally_domain::ports::store::{Committed, StoreError, WriteBatch};
 
 /// Maximum number of queued write batches. A longer queue means that the disk is far behind, and it is better to fail
 /// early.
@@ -202,12 +202,14 @@ fn apply_batches<Notes: Default>(
     apply: impl Fn(&mut Notes, &Connection, &WriteBatch) -> Result<Committed, StoreError>,
 ) -> Result<(Outcomes, Notes), StoreError> {
     let (mut recorder, mut outcomes) = (Notes::default(), Vec::with_capacity(batches.len()));
-    let refused =
-        match batches.iter().try_for_each(|batch| apply(&mut recorder, tx, batch).map(|value| outcomes.push(Ok(value)))) {
-            Ok(()) => return Ok((outcomes, recorder)),
-            Err(e @ StoreError::Unavailable { .. }) => return Err(e),
-            Err(refused) => refused,
-        };
+    let refused = match batches
+        .iter()
+        .try_for_each(|batch| apply(&mut recorder, tx, batch).map(|value| outcomes.push(Ok(value))))
+    {
+        Ok(()) => return Ok((outcomes, recorder)),
+        Err(e @ StoreError::Unavailable { .. }) => return Err(e),
+        Err(refused) => refused,
+    };
     restart_transaction(tx)?;
     let (mut recorder, refused_index) = (Notes::default(), outcomes.len());
     let retry = |(at, batch)| match at == refused_index {

@@ -3,7 +3,7 @@
 use crate::pan::Pan;
 use tally_domain::SecretBytes;
 use tally_domain::digest::{Digest, TaggedHash};
-use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
 
 /// Tag that separates fingerprints from anything else that a blind-index key could be made to authenticate.
 const INDEX_TAG: &str = "tally/v1/blind-index";

@@ -28,13 +28,14 @@ pub enum Format {
 pub enum BadFormat {
     /// There is no format of that name.
     #[error(
-        "there is no such card token format; use opaque, uuid, num19, bin6-last4-alnum, bin6-last4-luhn-invalid or bin8-last4-alnum"
+        "there is no such card token format; use opaque, uuid, num19, bin6-last4-alnum, bin6-last4-luhn-invalid or \
+         bin8-last4-alnum"
     )]
     Unknown,
     /// The format has too few tokens: they would run out, or could be guessed.
     #[error(
-        "the format {format} leaves {capacity} for a card number of {digits} digits with the same preserved digits, fewer \
-         than the {CAPACITY_MIN} that are safe; use opaque, or preserve fewer digits, or allow letters"
+        "the format {format} leaves {capacity} for a card number of {digits} digits with the same preserved digits, \
+         fewer than the {CAPACITY_MIN} that are safe; use opaque, or preserve fewer digits, or allow letters"
     )]
     TooSmall {
         /// The format.
@@ -45,7 +46,10 @@ pub enum BadFormat {
         capacity: Capacity,
     },
     /// A card token could be mistaken for a card number.
-    #[error("card tokens of the format {format} could be valid card numbers, which is not allowed; use bin6-last4-luhn-invalid")]
+    #[error(
+        "card tokens of the format {format} could be valid card numbers, which is not allowed; use \
+         bin6-last4-luhn-invalid"
+    )]
     MayBePan {
         /// The format.
         format: &'static str,

@@ -92,7 +92,10 @@ impl EnumerationGuard {
         let known = BTreeSet::from([visible.min(KNOWN_ELSEWHERE), visible]);
         let buckets = known.into_iter().map(|digits| {
             let visible_digits = format!("{}*{}", pan.first(digits), pan.last());
-            (Bucket { client: client.clone(), visible_digits }, self.limits.window_ms.saturating_mul(window_factor(pan, digits)))
+            (
+                Bucket { client: client.clone(), visible_digits },
+                self.limits.window_ms.saturating_mul(window_factor(pan, digits)),
+            )
         });
         let buckets: Vec<_> = buckets.collect();
         let mut all: Vec<_> = buckets.into_iter().map(|(bucket, ms)| (self.take(&bucket), bucket, ms)).collect();

@@ -30,8 +30,8 @@ pub enum TokenLifecycle {
     Shredded(Shredded),
 }
 
-/// A card token that may be revealed. A reveal requires this type, which only [`TokenLifecycle::at`] and [`Suspended::resume`]
-/// create.
+/// A card token that may be revealed. A reveal requires this type, which only [`TokenLifecycle::at`] and
+/// [`Suspended::resume`] create.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Active {

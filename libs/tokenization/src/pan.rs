@@ -47,7 +47,8 @@ pub enum BadPan {
     Issuer,
     /// More text follows a whole card number.
     #[error(
-        "the card number is followed by other data, such as a verification code (which must never be stored) or an expiry date: send only the number"
+        "the card number is followed by other data, such as a verification code (which must never be stored) or an \
+         expiry date: send only the number"
     )]
     TrailingData,
     /// The check digit is wrong.
@@ -175,7 +176,9 @@ impl Pan {
         match form {
             Form::Full => RevealedPan::Full(self),
             Form::Masked => RevealedPan::Masked(masked(self.digits(), "", &self.last())),
-            Form::BinLast4 => RevealedPan::Masked(masked(self.digits(), &self.first(bin_digits(self.0.len())), &self.last())),
+            Form::BinLast4 => {
+                RevealedPan::Masked(masked(self.digits(), &self.first(bin_digits(self.0.len())), &self.last()))
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Finds card numbers in plain text. Such text is stored and logged as it is, so a card number in it is refused.
 
 use crate::pan::GROUP_DIGITS;
-use crate::scrub::{MASK, CharClass, is_space_or_dash, scrub, classify};
+use crate::scrub::{CharClass, MASK, classify, is_space_or_dash, scrub};
 use crate::{DomainSpec, TokenCall};
 use tally_domain::source::Attestation;
 use tally_domain::wrap::{WrapCall, WrapSpec};
@@ -23,7 +23,9 @@ pub fn field_with_pan(intent: &Intent) -> Option<&'static str> {
     let of_own = own.into_iter().find(|(_, text)| contains_pan(text.as_bytes())).map(|(field, _)| field);
     let in_attestation = |attestation: Attestation| {
         let verdict = attestation.verdict.as_ref().map_or("", |verdict| verdict.as_str());
-        [attestation.source.as_str(), attestation.model.as_str(), verdict].iter().any(|text| contains_pan(text.as_bytes()))
+        [attestation.source.as_str(), attestation.model.as_str(), verdict]
+            .iter()
+            .any(|text| contains_pan(text.as_bytes()))
     };
     let in_attestations = || intent.statements.iter().filter_map(Attestation::claimed).any(in_attestation);
     of_own.or_else(|| in_attestations().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
@@ -62,7 +64,9 @@ fn context_contains_pan(spec: &WrapSpec) -> bool {
     let is_new = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
     let has_pan = |text: &str| match spec.call {
         WrapCall::GenerateDataKey { .. } | WrapCall::Wrap { .. } => contains_pan(text.as_bytes()),
-        WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => text.split(is_new).any(|part| contains_pan(part.as_bytes())),
+        WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => {
+            text.split(is_new).any(|part| contains_pan(part.as_bytes()))
+        }
     };
     spec.context.pairs().any(|(key, value)| has_pan(key) || has_pan(value))
 }

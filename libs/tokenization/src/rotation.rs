@@ -77,7 +77,12 @@ impl Running {
     ///
     /// # Errors
     /// [`Backwards`] if `last` does not sort after the cursor.
-    pub fn finish_page(mut self, last: CardToken, tokens: u32, at: UnixMillis) -> Result<(Self, CursorWrite), Backwards> {
+    pub fn finish_page(
+        mut self,
+        last: CardToken,
+        tokens: u32,
+        at: UnixMillis,
+    ) -> Result<(Self, CursorWrite), Backwards> {
         if self.after().is_some_and(|after| last <= *after) {
             return Err(Backwards);
         }

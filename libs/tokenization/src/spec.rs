@@ -12,6 +12,9 @@ use tally_domain::intent::{BadIntent, decode_canonical};
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, NodeName, Tenant, UnixMillis};
 
+/// Deprecated name of [`Reversibility`].
+pub use self::Reversibility as Keeping;
+
 /// Minimum lifetime of a card token. With a shorter one, it could expire before its payment completes.
 pub const LIFETIME_MIN_S: u32 = 60;
 
@@ -85,7 +88,8 @@ pub enum BadSpec {
     Uses,
     /// Uses are counted, but tokens are reused.
     #[error(
-        "a domain that reuses card tokens cannot count their uses, because two callers would share the count; set reuse to `random`"
+        "a domain that reuses card tokens cannot count their uses, because two callers would share the count; set \
+         reuse to `random`"
     )]
     UsesOfReused,
 }

@@ -12,7 +12,7 @@ use super::{KeygenOutput, echo, output};
 use crate::derive;
 use crate::dkls;
 use crate::fault::{BadMessage, Disagreement, Fault};
-use crate::machine::{RoundMessages, Messages, PartyContext};
+use crate::machine::{Messages, PartyContext, RoundMessages};
 use crate::share::{KeyPublic, KeyShare, Secret};
 use crate::wire;
 use dkls23_core::DkgSession;
@@ -257,7 +257,11 @@ fn is_well_formed(proof: &DLogProof<Secp256k1>) -> bool {
         && proof.proofs.iter().all(|p| p.challenge.len() == usize::from(CHALLENGE_BITS / 8))
 }
 
-fn echo_hash<T: Serialize>(ctx: &PartyContext, round: u8, broadcasts: &BTreeMap<PartyIndex, T>) -> Result<Digest, Fault> {
+fn echo_hash<T: Serialize>(
+    ctx: &PartyContext,
+    round: u8,
+    broadcasts: &BTreeMap<PartyIndex, T>,
+) -> Result<Digest, Fault> {
     let encode = |(party, value): (&PartyIndex, &T)| Ok((*party, wire::encode(value)?));
     let encoded = broadcasts.iter().map(encode).collect::<Result<Vec<_>, Fault>>()?;
     Ok(echo(ctx, round, encoded.iter().map(|(party, bytes)| (*party, bytes.as_slice()))))

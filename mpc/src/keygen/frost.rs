@@ -1,5 +1,5 @@
-//! FROST key generation (ePrint 2020/852, figure 1) with an echo of everything that was broadcast, because the protocol is
-//! insecure without a real broadcast channel.
+//! FROST key generation (ePrint 2020/852, figure 1) with an echo of everything that was broadcast, because the protocol
+//! is insecure without a real broadcast channel.
 //!
 //! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code; the same to all.
 //! Round 2: echo of round 1, and the receiver's secret share.
@@ -7,7 +7,7 @@
 use super::{KeygenOutput, echo, output};
 use crate::fault::{BadMessage, Disagreement, Fault};
 use crate::frost::{self, RngCompat, Suite};
-use crate::machine::{RoundMessages, Messages, PartyContext};
+use crate::machine::{Messages, PartyContext, RoundMessages};
 use crate::share::{KeyPublic, KeyShare};
 use crate::wire;
 use frost_core::Identifier;
@@ -118,7 +118,11 @@ impl<C: Suite> Shares<C> {
 
 /// Computes the chain code as a hash of every party's entropy. The last sender could bias it, but gains nothing. A
 /// chain code is not secret, and only has to differ from those of other keys.
-fn chain_code<C: Suite>(ctx: &PartyContext, received: &BTreeMap<PartyIndex, Commitment<C>>, own: &Commitment<C>) -> Digest {
+fn chain_code<C: Suite>(
+    ctx: &PartyContext,
+    received: &BTreeMap<PartyIndex, Commitment<C>>,
+    own: &Commitment<C>,
+) -> Digest {
     let all: BTreeMap<_, _> = received.iter().map(|(from, c)| (*from, c)).chain([(ctx.me, own)]).collect();
     let start = TaggedHash::new("tally/v1/chain-code").field(ctx.session.as_bytes());
     all.into_iter().fold(start, |hash, (from, c)| hash.number(u64::from(from.get())).field(&c.entropy)).finish()

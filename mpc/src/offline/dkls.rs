@@ -3,14 +3,14 @@
 //! same message then has no effect. The quorum certificate replaces it by binding the presignature to one digest
 //! (S-3.4).
 //!
-//! Round 1: commitment to the instance point, and the OT extension. Round 2: its opening and the products' shares. All of it
-//! is pairwise. A party that shows different instance points to different peers passes each pair's checks, but leaves them
-//! with different R and so with different bindings: they never certify a digest together.
+//! Round 1: commitment to the instance point, and the OT extension. Round 2: its opening and the products' shares. All
+//! of it is pairwise. A party that shows different instance points to different peers passes each pair's checks, but
+//! leaves them with different R and so with different bindings: they never certify a digest together.
 
 use super::Material as AnyMaterial;
 use crate::dkls;
 use crate::fault::{BadMessage, Disagreement, Fault};
-use crate::machine::{RoundMessages, Messages, PartyContext};
+use crate::machine::{Messages, PartyContext, RoundMessages};
 use dkls23_core::protocols::signing::{
     KeepPhase1to2, KeepPhase2to3, SignData, TransmitPhase1to2, TransmitPhase2to3, UniqueKeep1to2, UniqueKeep2to3,
 };
@@ -43,8 +43,8 @@ pub(crate) struct Products {
     peer_state: BTreeMap<dkls23_core::protocols::PartyIndex, KeepPhase2to3<Secp256k1>>,
 }
 
-/// Our share of a presignature. Over all signers, the sum of v is phi times the secret key and the sum of u is phi times
-/// the discrete logarithm of R, where phi is the sum of all phi.
+/// Our share of a presignature. Over all signers, the sum of v is phi times the secret key and the sum of u is phi
+/// times the discrete logarithm of R, where phi is the sum of all phi.
 #[derive(Zeroize, ZeroizeOnDrop)]
 pub(crate) struct Material {
     #[zeroize(skip)]
@@ -84,8 +84,9 @@ impl Commitments {
             if well_formed { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
         let received: Vec<_> = received.into_values().collect();
-        let (unique, peer_state, transmit) =
-            run_check(ctx.me, &ctx.peers, 1, || party.sign_phase2(&self.data, self.unique, self.peer_state, &received))?;
+        let (unique, peer_state, transmit) = run_check(ctx.me, &ctx.peers, 1, || {
+            party.sign_phase2(&self.data, self.unique, self.peer_state, &received)
+        })?;
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
             message.ok_or(Fault::Bug { what: "no message for a peer" })
@@ -106,8 +107,9 @@ impl Products {
         let phi = self.unique.inversion_mask;
         let own_point = ProjectivePoint::from(self.unique.instance_point);
         let big_r = received.iter().fold(own_point, |sum, m| sum + m.instance_point).to_affine();
-        let (_, share) =
-            run_check(ctx.me, &ctx.peers, 2, || party.sign_phase3(&self.data, self.unique, self.peer_state, &received))?;
+        let (_, share) = run_check(ctx.me, &ctx.peers, 2, || {
+            party.sign_phase3(&self.data, self.unique, self.peer_state, &received)
+        })?;
         // With the digest zero, w = x(R)*v. That x(R) is zero modulo the order has probability 2^-256.
         let x_inverse = Option::<Scalar>::from(Scalar::reduce(&big_r.x()).invert())
             .ok_or(Fault::Mismatch { round: 2, what: Disagreement::Input })?;

@@ -3,7 +3,7 @@
 use super::Material as AnyMaterial;
 use crate::fault::{Disagreement, Fault};
 use crate::frost::{self, RngCompat, Suite};
-use crate::machine::{RoundMessages, Messages, PartyContext};
+use crate::machine::{Messages, PartyContext, RoundMessages};
 use frost_core::Identifier;
 use frost_core::keys::KeyPackage;
 use frost_core::round1::{self, NonceCommitment, SigningCommitments, SigningNonces};
@@ -61,7 +61,8 @@ pub(crate) fn start<C: Suite, R: CryptoRng + ?Sized>(
 impl<C: Suite> Commitments<C> {
     pub(crate) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(AnyMaterial, Vec<u8>), Fault> {
         let received = bodies.decode(|_, _: &Commitment<C>| Ok(()))?;
-        let list = CommitmentList(received.into_iter().chain([(ctx.me, Commitment::from_nonces(&self.nonces))]).collect());
+        let list =
+            CommitmentList(received.into_iter().chain([(ctx.me, Commitment::from_nonces(&self.nonces))]).collect());
         let public = list.to_bytes()?;
         Ok((C::wrap_material(Material { nonces: self.nonces, list: list.0.into_iter().collect() }), public))
     }

@@ -1,5 +1,5 @@
-//! The online round of DKLs23 with a re-randomised presignature (ePrint 2021/1330): `R' = R + delta*G`, `u' = u + delta*phi`,
-//! `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
+//! The online round of DKLs23 with a re-randomised presignature (ePrint 2021/1330): `R' = R + delta*G`, `u' = u +
+//! delta*phi`, `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
 //!
 //! Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
 //! and a forgery when the digest is chosen after R is known. Reusing a presignature is never safe, even with

@@ -1,6 +1,6 @@
 //! FROST round 2 and aggregation (RFC 9591, sections 5.2 and 5.3), under the child key.
 
-use super::{Cached as AnyKnown, SignTask};
+use super::{Cached as AnyCached, SignTask};
 use crate::fault::{BadMessage, Disagreement, Fault, Misuse};
 use crate::frost::{self, Suite};
 use crate::offline::frost::{CommitmentList, Material};
@@ -47,7 +47,7 @@ pub(super) fn partial<C: Suite>(
     material: &Material<C>,
     secret: &FrostShare<C>,
     task: &SignTask,
-) -> Result<(Vec<u8>, AnyKnown), Fault> {
+) -> Result<(Vec<u8>, AnyCached), Fault> {
     let package = frost::signing_share(secret.package(), &task.derived)?;
     // The library checks that the list contains our own commitments unchanged.
     let list = material.list();

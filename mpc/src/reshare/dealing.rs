@@ -1,11 +1,12 @@
-//! Each dealer shares its own share, weighted by its Lagrange coefficient; a new share is the sum of one term of each dealer.
+//! Each dealer shares its own share, weighted by its Lagrange coefficient; a new share is the sum of one term of each
+//! dealer.
 
 use super::ResharePlan;
 use crate::bare::BareShare;
-use crate::fault::{BadMessage, FailedCheck, Disagreement, Fault, Misuse};
+use crate::fault::{BadMessage, Disagreement, FailedCheck, Fault, Misuse};
 use crate::frost::Suite;
 use crate::keygen::echo;
-use crate::machine::{RoundMessages, PartyContext};
+use crate::machine::{PartyContext, RoundMessages};
 use crate::share::KeyPublic;
 use crate::sharing::{
     Polynomial, SecretScalar, committed_at, lagrange, point_bytes, public, read_point, read_secret, secret, sum,

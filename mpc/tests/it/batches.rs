@@ -1,6 +1,6 @@
 //! Several signatures in one session.
 
-use crate::harness::{Key, Packet, Machine, input, key_2_of_3, make_key, party, to_packets, rng, run};
+use crate::harness::{Key, Machine, Packet, input, key_2_of_3, make_key, party, rng, run, to_packets};
 use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
 use rand::RngExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,8 +69,12 @@ fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
         let (mut combiners, partials) = partials(key, &[1, 2, 3], &inputs, seed);
         assert_eq!(combiners[0].add(party(3), &partials[&party(3)]), Ok(None));
         let signatures = combiners[0].add(party(2), &partials[&party(2)]).unwrap().unwrap();
-        let verify = if key.record.scheme == Scheme::Ed25519 { reference_verify_ed25519 } else { reference_verify_ecdsa };
-        inputs.iter().zip(&signatures).for_each(|(input, result)| verify(&key.child(&input.path), &input.message, result));
+        let verify =
+            if key.record.scheme == Scheme::Ed25519 { reference_verify_ed25519 } else { reference_verify_ecdsa };
+        inputs
+            .iter()
+            .zip(&signatures)
+            .for_each(|(input, result)| verify(&key.child(&input.path), &input.message, result));
         assert_eq!(signatures.iter().map(|s| s.to_bytes()[..32].to_vec()).collect::<BTreeSet<_>>().len(), count);
         assert_eq!(batch::combine(&partials, &key.record, &key.signers(&[1, 2, 3]), &inputs), Ok(signatures));
     }
@@ -101,7 +105,10 @@ fn messages_that_mismatch_the_batch_are_blamed_on_the_sender() {
     ];
     for (change, what) in changes {
         let mut result = presign(&key, &[1, 2], 2, 3, |packet| change(&mut packet.bytes));
-        assert_eq!(result.remove(&party(1)).unwrap().err(), Some(Fault::Violation { culprit: party(2), round: 1, what }));
+        assert_eq!(
+            result.remove(&party(1)).unwrap().err(),
+            Some(Fault::Violation { culprit: party(2), round: 1, what })
+        );
     }
 }
 

@@ -1,9 +1,9 @@
 //! Tests how honest parties respond when party 1 deviates from the protocol.
 
-use crate::harness::{Key, Packet, Machine, Signer, key_2_of_3, party, rng, run, start_keygen};
+use crate::harness::{Key, Machine, Packet, Signer, key_2_of_3, party, rng, run, start_keygen};
 use std::collections::BTreeMap;
 use tally_domain::{PartyIndex, Scheme, Threshold};
-use tally_mpc::fault::{BadMessage, FailedCheck, Disagreement, Misuse};
+use tally_mpc::fault::{BadMessage, Disagreement, FailedCheck, Misuse};
 use tally_mpc::{Fault, HEADER_BYTES, MESSAGE_MAX_BYTES, Offline, Progress};
 
 const ALL: [Scheme; 3] = [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot];
@@ -27,7 +27,9 @@ fn offline(key: &Key, tamper: impl FnMut(&mut Packet)) -> BTreeMap<PartyIndex, F
 #[test]
 fn s_3_24_keygen_equivocation_is_detected_by_all_parties_without_assigning_blame() {
     // The last bytes of FROST's round 1 are entropy, the first of DKLs23's round 2 a commitment.
-    for (scheme, round, detected_in) in [(Scheme::Ed25519, 1, 2), (Scheme::Taproot, 1, 2), (Scheme::EcdsaSecp256k1, 2, 3)] {
+    for (scheme, round, detected_in) in
+        [(Scheme::Ed25519, 1, 2), (Scheme::Taproot, 1, 2), (Scheme::EcdsaSecp256k1, 2, 3)]
+    {
         let faults = keygen(scheme, 3, |packet| {
             if from_1(packet, round) && packet.to == party(2) {
                 match scheme {

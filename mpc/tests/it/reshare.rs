@@ -1,6 +1,6 @@
 //! New shares of an existing key, and bare shares.
 
-use crate::harness::{Key, Packet, Machine, context, input, key_2_of_3, node, party, to_packets, rng, run};
+use crate::harness::{Key, Machine, Packet, context, input, key_2_of_3, node, party, rng, run, to_packets};
 use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
 use rand::RngExt as _;
 use std::collections::{BTreeMap, BTreeSet};

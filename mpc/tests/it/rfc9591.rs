@@ -1,7 +1,7 @@
 //! Runs the vector of RFC 9591, appendix E.1, through our API. The shares are loaded as stored shares, and a scripted
 //! generator supplies the RFC's nonce randomness.
 
-use crate::harness::{Signer, context, node, party, to_packets, run};
+use crate::harness::{Signer, context, node, party, run, to_packets};
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use frost_ed25519::Identifier;
 use frost_ed25519::keys::{KeyPackage, SigningShare, VerifyingShare};
@@ -147,7 +147,10 @@ fn s_3_1_neither_nonces_nor_shares_leave(sent: &[(PartyIndex, Vec<u8>)], outputs
             let nonce = Scalar::from_bytes_mod_order_wide(&hash.into());
             let commitment = EdwardsPoint::mul_base(&nonce).compress().to_bytes();
             let mine = sent.iter().filter(|(from, _)| *from == party(i));
-            assert!(mine.clone().all(|(_, bytes)| contains(bytes, &commitment)) && mine.count() > 0, "this is the nonce");
+            assert!(
+                mine.clone().all(|(_, bytes)| contains(bytes, &commitment)) && mine.count() > 0,
+                "this is the nonce"
+            );
             secrets.extend([nonce.to_bytes().to_vec(), random_bytes.to_vec()]);
         }
         for secret in secrets {

@@ -3,7 +3,7 @@ use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use secp256k1::{Message, PublicKey, SECP256K1};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, Scheme};
-use tally_mpc::fault::{BadMessage, FailedCheck, Disagreement, Misuse};
+use tally_mpc::fault::{BadMessage, Disagreement, FailedCheck, Misuse};
 use tally_mpc::{Fault, SignInput, Signature, combine, partial, verify};
 
 const SUBSETS: [[u8; 2]; 3] = [[1, 2], [1, 3], [2, 3]];
@@ -93,7 +93,11 @@ fn bad_frost_partial_is_blamed_on_its_signer() {
         let at = bytes.len() - lowest;
         bytes[at] ^= 1;
         let fault = combine(&all, &key.record, &key.signers(&[1, 2]), &input).unwrap_err();
-        assert_eq!(fault, Fault::Malicious { culprit: party(2), round: 2, what: FailedCheck::Partial }, "{scheme} {path}");
+        assert_eq!(
+            fault,
+            Fault::Malicious { culprit: party(2), round: 2, what: FailedCheck::Partial },
+            "{scheme} {path}"
+        );
         assert_eq!(fault.party_to_ban(), Some(party(2)));
     }
 }

@@ -109,8 +109,9 @@ impl Function {
             return Err(non_canonical());
         }
         let args = self.args.iter().zip(&given).map(|((name, kind), value)| {
-            let read =
-                kind.read(value).map_err(|why| why.map_or_else(non_canonical, |why| format!("argument {name}: {why}")))?;
+            let read = kind
+                .read(value)
+                .map_err(|why| why.map_or_else(non_canonical, |why| format!("argument {name}: {why}")))?;
             Ok((name.as_str(), read))
         });
         args.collect()

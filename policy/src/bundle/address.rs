@@ -1,8 +1,8 @@
 //! Parses addresses as users type them. Facts use lower case for EVM and Bitcoin Bech32 addresses. Base58 is
 //! case-sensitive.
 
-use super::warnings::Warnings;
 use super::parse::{Source, confusable_character};
+use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;
@@ -36,9 +36,7 @@ pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
 pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) -> Problem {
     let is_evm = text.starts_with("0x");
     match edition {
-        Edition::One if any_address(text).is_some() => {
-            Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" }
-        }
+        Edition::One if any_address(text).is_some() => Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" },
         Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
         Edition::One | Edition::Two => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
     }

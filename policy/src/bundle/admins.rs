@@ -4,7 +4,7 @@ use super::parse::{NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::passkey::{Passkey, ApproverKey};
+use tally_domain::passkey::{ApproverKey, Passkey};
 use toml::Spanned;
 
 /// The maximum number of admins. It is bounded because every node verifies every signature.

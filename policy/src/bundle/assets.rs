@@ -1,13 +1,13 @@
 //! `assets.toml`: what an asset is called and how many decimals it has.
 
 use super::address;
-use super::warnings::Warnings;
 use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
 use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use crate::rules::canonical;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
 use tally_domain::{Edition, Network};
 use toml::Spanned;
 
@@ -66,7 +66,9 @@ impl Assets {
                 Network::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
             {
                 let (given, canonical) = (network.name().into(), network.chain().into());
-                return Err(source.error(&row.chain, Problem::NonCanonical { what: "chain", given, written: canonical }));
+                return Err(
+                    source.error(&row.chain, Problem::NonCanonical { what: "chain", given, written: canonical })
+                );
             }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
             // Transactions carry the chain ID in decimal, without leading zeros.
@@ -201,7 +203,9 @@ fn network(source: &Source<'_>, row: &AssetToml, warnings: &Warnings) -> Result<
         None if *row.decimals.get_ref() != network.decimals() => {
             (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL")
         }
-        Some(contract) if network.main() == Network::Bitcoin => (contract.get_ref().clone(), "Bitcoin assets cannot have a contract"),
+        Some(contract) if network.main() == Network::Bitcoin => {
+            (contract.get_ref().clone(), "Bitcoin assets cannot have a contract")
+        }
         _ if row.items || row.also.is_some() => {
             (row.symbol.get_ref().clone(), "`items` and `also` apply only to EVM chains")
         }

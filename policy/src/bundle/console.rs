@@ -4,18 +4,18 @@ mod views;
 
 pub use views::{Screen, UserAccess, View};
 
-use super::warnings::Warnings;
 use super::groups::Groups;
 use super::parse::{self, Source};
+use super::warnings::Warnings;
 use super::{Admins, Bundle, CONSOLE};
 use crate::error::{BundleError, Problem};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_domain::passkey::{CredentialKey, CONSOLES_NEEDED_MAX, Passkey, RelyingParty, mnemonic};
+use tally_domain::passkey::{CONSOLES_NEEDED_MAX, CredentialKey, Passkey, RelyingParty, mnemonic};
 use tally_domain::roster::Roster;
-use tally_domain::{Edition, NodeName, ApproverName};
+use tally_domain::{ApproverName, Edition, NodeName};
 use toml::Spanned;
 
 /// The maximum number of passkeys per user: enough for a phone, a laptop, a spare key in a safe, and their
@@ -26,8 +26,8 @@ const PASSKEYS_MAX: usize = 8;
 const ID_MAX_BYTES: usize = 1_023;
 const LABEL_MAX_CHARS: usize = 64;
 
-const CONSOLE_URL_FORM: &str = "https://, a lower-case host name at or below `rp_id`, a port unless it is 443, and no `/` at the \
-                         end; http:// is for localhost only";
+const CONSOLE_URL_FORM: &str = "https://, a lower-case host name at or below `rp_id`, a port unless it is 443, and \
+     no `/` at the end; http:// is for localhost only";
 const PASSKEY_FIELD_FORM: &str = "copy it unchanged from the console's passkey enrolment page";
 
 /// The contents of `console.toml`.
@@ -112,7 +112,9 @@ impl Console {
         pages.retain(|node, _| holders.roster.node(node).is_some());
         let party = Arc::new(RelyingParty { id, consoles: pages, consoles_needed: pages_needed });
         let views = rows.view.iter().map(|row| View::load(&source, row, holders.groups)).collect::<Result<_, _>>()?;
-        holders.used_keys.extend(holders.groups.approvers().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
+        holders
+            .used_keys
+            .extend(holders.groups.approvers().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
         let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party)).collect::<Result<_, _>>()?;
         Ok(Self { party, passkeys, views, declared_urls })
     }
@@ -128,21 +130,22 @@ impl PasskeyHolders<'_> {
         let name = row.person.get_ref();
         let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
         let person = ApproverName::parse(name).ok().filter(|person| self.groups.approver(person).is_some());
-        let person =
-            person.ok_or_else(|| unknown("approver", "approvers are defined in groups.toml; an entry may have `keys = []`"))?;
+        let person = person.ok_or_else(|| {
+            unknown("approver", "approvers are defined in groups.toml; an entry may have `keys = []`")
+        })?;
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
         let id = |text: &str| bytes(text).filter(|id| (1..=ID_MAX_BYTES).contains(&id.len()));
         let passkey = Passkey {
             id: source.value(&row.id, "passkey ID", PASSKEY_FIELD_FORM, id)?,
-            key: source
-                .value(&row.key, "passkey public key", PASSKEY_FIELD_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
+            key: source.value(&row.key, "passkey public key", PASSKEY_FIELD_FORM, |text| {
+                CredentialKey::from_spki(&bytes(text)?)
+            })?,
             synced: *row.synced.get_ref(),
             party: party.clone(),
         };
         let label = source.value(&row.label, "label", "one line of at most 64 characters", label)?;
         let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);
-        for (what, at, value) in [("public key", &row.key, key), ("passkey ID", &row.id, row.id.get_ref().clone())]
-        {
+        for (what, at, value) in [("public key", &row.key, key), ("passkey ID", &row.id, row.id.get_ref().clone())] {
             if !self.used_keys.insert(value.clone()) {
                 return Err(source.error(at, Problem::Duplicate { what, value }));
             }
@@ -175,10 +178,12 @@ fn pages(
     for (name, given) in &rows.pages {
         let node = source.value(name, "node name", parse::NAME_FORM, |name| NodeName::parse(name).ok())?;
         if roster.node(&node).is_none() {
-            let known = "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
+            let known =
+                "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
             warnings.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
         }
-        let url = source.value(given, "console URL", CONSOLE_URL_FORM, |url| is_origin(url, rp_id).then(|| url.to_owned()))?;
+        let url = source
+            .value(given, "console URL", CONSOLE_URL_FORM, |url| is_origin(url, rp_id).then(|| url.to_owned()))?;
         if pages.values().any(|other| *other == url) {
             return Err(source.error(given, Problem::Duplicate { what: "console URL", value: url }));
         }

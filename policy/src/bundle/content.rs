@@ -1,12 +1,12 @@
 //! Loads a bundle from its files.
 
 use super::console::{Console, PasskeyHolders};
-use super::warnings::Warnings;
-use super::header::{Header, BundleSettings};
+use super::header::{BundleSettings, Header};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
+use super::warnings::Warnings;
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
-use super::{CONSOLE, NETWORKS, Networks, SOURCES, RiskProviders, risk_providers};
+use super::{CONSOLE, NETWORKS, Networks, RiskProviders, SOURCES, risk_providers};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, parse, roster};
 use crate::accounts::AccountIndex;
 use crate::cases;
@@ -106,7 +106,11 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
 
 /// Returns the signed header after checking that it agrees with the files. For an unsigned bundle, derives the header
 /// from the files.
-fn header(settings: BundleSettings, cluster: &tally_domain::ClusterId, signed: Option<Header>) -> Result<Header, BundleError> {
+fn header(
+    settings: BundleSettings,
+    cluster: &tally_domain::ClusterId,
+    signed: Option<Header>,
+) -> Result<Header, BundleError> {
     let from_files = Header {
         cluster: cluster.clone(),
         version: settings.version,

@@ -3,8 +3,8 @@
 use super::abi::{Abi, Abis, Function, Kind, Value, record_schema};
 use super::address;
 use super::assets::Assets;
-use super::warnings::Warnings;
 use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -212,7 +212,8 @@ fn read(
         let found = assets.contract_decimals(&chain, symbol.get_ref());
         let hint = "a chain's assets are defined in assets.toml";
         let decimals = found.ok_or_else(|| unknown(symbol, "asset", hint))?;
-        let form = "an amount is written FUNCTION.ARGUMENT, with the names from the ABI, and must be an unsigned integer";
+        let form =
+            "an amount is written FUNCTION.ARGUMENT, with the names from the ABI, and must be an unsigned integer";
         let kind = argument(&mut abi, path.get_ref()).ok_or_else(|| unknown(path, "amount", form))?;
         *kind = Kind::Units { symbol: symbol.get_ref().clone(), decimals };
     }

@@ -4,9 +4,9 @@ use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::passkey::{Passkey, ApproverKey};
+use tally_domain::passkey::{ApproverKey, Passkey};
 use tally_domain::roster::Roster;
-use tally_domain::{ClientId, Edition, ApproverName};
+use tally_domain::{ApproverName, ClientId, Edition};
 use toml::Spanned;
 
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
@@ -104,9 +104,7 @@ impl Groups {
                 if edition < Edition::Two {
                     return Err(source.error(given, Problem::FieldNeedsEditionTwo { field: "passkeys" }));
                 }
-                source.value(given, "passkey type", "`device-bound`", |word| {
-                    (word == "device-bound").then_some(())
-                })?;
+                source.value(given, "passkey type", "`device-bound`", |word| (word == "device-bound").then_some(()))?;
                 loaded.device_bound.insert(name.clone());
             }
             if loaded.groups.insert(name.clone(), members).is_some() {

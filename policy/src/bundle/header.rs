@@ -1,7 +1,7 @@
 //! The bundle header, the canonical encoding of a whole bundle, and the digest that identifies it.
 
-use super::parse::{self, Source};
 use super::durations::{self, DAY_MS, HOUR_MS};
+use super::parse::{self, Source};
 use super::{BUNDLE, Files};
 use crate::error::{BundleError, Problem};
 use prost::Message as _;

@@ -9,10 +9,10 @@ use super::LIMITS;
 use super::address;
 use super::assets::Assets;
 use super::contracts::CALLS;
-use super::warnings::Warnings;
-use super::lists::{ACCOUNT_FORM, Lists, iban, is_meant_as_address};
-use super::parse::{self, NAME_FORM, Source, valid_name};
 use super::durations::{self, DAY_MS};
+use super::lists::{ACCOUNT_FORM, Lists, iban, looks_like_address};
+use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use crate::vocabulary::Vocabulary;
 use std::collections::BTreeSet;
@@ -220,7 +220,8 @@ impl Reader<'_> {
         }
         let id = self.source.value(&row.id, "limit id", NAME_FORM, |s| LimitId::parse(s).ok())?;
         let scope = self.scope(row)?;
-        if let Some(action) = row.action.as_ref().filter(|action| !LIMITED_ACTIONS.contains(&action.get_ref().as_str())) {
+        if let Some(action) = row.action.as_ref().filter(|action| !LIMITED_ACTIONS.contains(&action.get_ref().as_str()))
+        {
             let given = action.get_ref().clone();
             return Err(self
                 .source
@@ -270,7 +271,7 @@ impl Reader<'_> {
                 &is_asset,
             )?,
             to: match &row.to {
-                Some(to) if to.get_ref().starts_with("0x") || is_meant_as_address(to.get_ref()) => {
+                Some(to) if to.get_ref().starts_with("0x") || looks_like_address(to.get_ref()) => {
                     Some(address::read_any(&self.source, to, "address", warnings)?)
                 }
                 _ => optional(&row.to, "bank account", ACCOUNT_FORM, account)?,

@@ -4,11 +4,11 @@
 mod detect;
 mod lines;
 
-pub(super) use detect::is_base58_or_bech32 as is_meant_as_address;
+pub(super) use detect::is_base58_or_bech32 as looks_like_address;
 
-use super::address::{address_in, any_address, has_bad_checksum, address_problem};
+use super::address::{address_in, address_problem, any_address, has_bad_checksum};
+use super::parse::{self, confusable_character, is_invisible, valid_name};
 use super::warnings::Warnings;
-use super::parse::{self, is_invisible, confusable_character, valid_name};
 use crate::error::{BundleError, Problem};
 use lines::{Field, after_headings, fields, single_field};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,10 @@ pub(crate) fn name_of(path: &str) -> Option<String> {
 }
 
 /// All lists of a bundle, and the names in them.
-pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -> Result<(Lists, PayeeNames), BundleError> {
+pub(crate) fn load_all(
+    files: &BTreeMap<String, Vec<u8>>,
+    warnings: &Warnings,
+) -> Result<(Lists, PayeeNames), BundleError> {
     let (mut lists, mut names) = (Lists::new(), PayeeNames::new());
     for (path, name) in files.keys().filter_map(|path| Some((path, name_of(path)?))) {
         let file = File { path, text: parse::text(files, path)?, warnings };
@@ -88,7 +91,8 @@ impl File<'_> {
             if start < data_start {
                 continue;
             }
-            let fields = if allow_tables { fields(line, &|text| self.read(text).is_some()) } else { Ok(single_field(line)) };
+            let fields =
+                if allow_tables { fields(line, &|text| self.read(text).is_some()) } else { Ok(single_field(line)) };
             let fields = fields.map_err(|at| self.error(start + at, Problem::HashInName))?;
             let fields: Vec<Field<'_>> = fields.into_iter().map(|(at, field)| (start + at, field)).collect();
             if fields.is_empty() {
@@ -172,7 +176,9 @@ impl File<'_> {
             ListEntry::Address(_) => entry.clone(),
         };
         match names.insert(payee, name.into()) {
-            Some(other) if other != name => Err(self.error(byte, Problem::ConflictingPayeeNames { name: name.into(), other })),
+            Some(other) if other != name => {
+                Err(self.error(byte, Problem::ConflictingPayeeNames { name: name.into(), other }))
+            }
             _ => Ok(()),
         }
     }

@@ -3,9 +3,9 @@
 
 use super::address::solana_address;
 use super::assets::Assets;
-use super::warnings::Warnings;
 use super::keys::KeyNames;
 use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use crate::rules::canonical;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,8 +57,8 @@ struct KeyToml {
 }
 
 impl Networks {
-    /// Reads the file. `key_names` holds the key names in rules and limits, to detect typos: a key whose name is mistyped
-    /// here would stay on the main network.
+    /// Reads the file. `key_names` holds the key names in rules and limits, to detect typos: a key whose name is
+    /// mistyped here would stay on the main network.
     pub(crate) fn load(
         file: &str,
         text: &str,
@@ -75,9 +75,14 @@ impl Networks {
         for row in &rows {
             let name = source.value(&row.name, "key name", NAME_FORM, valid_name)?;
             if let Some(other) = key_names.case_variant(&name) {
-                return Err(source.error(&row.name, Problem::KeyCaseConflict { given: name.clone(), other: other.into() }));
+                return Err(
+                    source.error(&row.name, Problem::KeyCaseConflict { given: name.clone(), other: other.into() })
+                );
             }
-            key_names.likely_typo(&name).into_iter().for_each(|problem| warnings.warn(source.error(&row.name, problem)));
+            key_names
+                .likely_typo(&name)
+                .into_iter()
+                .for_each(|problem| warnings.warn(source.error(&row.name, problem)));
             let settings = key(&source, row)?;
             if assets.find(&settings.chain, &AssetRef::Native).is_none() {
                 let why = "assets.toml does not have this network's coin, so all its transactions are opaque";
@@ -125,7 +130,8 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
         ("program_owners", !row.program_owners.is_empty() && main != Some(Network::Solana)),
     ];
     if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
-        let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and `program_owners` to Solana";
+        let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and \
+             `program_owners` to Solana";
         return Err(
             source.error(&row.network, Problem::Value { what: "setting for this network", given: field.into(), want })
         );

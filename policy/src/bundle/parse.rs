@@ -17,7 +17,9 @@ pub(crate) fn toml<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Re
         let problem = Problem::Toml { message: simplify_message(e.message()) };
         match e.span() {
             Some(span) => match confusable_in_line(text, span.start, "#") {
-                Some((byte, character)) => BundleError::at(file, text, byte, Problem::ConfusableCharacter { character }),
+                Some((byte, character)) => {
+                    BundleError::at(file, text, byte, Problem::ConfusableCharacter { character })
+                }
                 None => BundleError::at(file, text, span.start, problem),
             },
             None => BundleError::in_file(file, problem),
@@ -43,7 +45,8 @@ pub(crate) fn is_invisible(c: char) -> bool {
 /// Finds the first character that is invisible, or that only looks like an ASCII space or quote. Word processors and
 /// web pages insert these.
 pub(crate) fn confusable_character(text: &str) -> Option<(usize, char)> {
-    let is_confusable = |c: char| is_invisible(c) || !c.is_ascii() && c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}');
+    let is_confusable =
+        |c: char| is_invisible(c) || !c.is_ascii() && c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}');
     text.char_indices().find(|(_, c)| is_confusable(*c))
 }
 
@@ -79,7 +82,10 @@ impl Source<'_> {
         let text = given.get_ref();
         read(text).ok_or_else(|| {
             let problem = Problem::Value { what, given: text.clone(), want };
-            self.error(given, confusable_character(text).map_or(problem, |(_, character)| Problem::ConfusableCharacter { character }))
+            self.error(
+                given,
+                confusable_character(text).map_or(problem, |(_, character)| Problem::ConfusableCharacter { character }),
+            )
         })
     }
 }

@@ -12,7 +12,8 @@ const QUORUMS_MAX: usize = 8;
 /// The maximum number of approvals per request. Each is a signature that every node verifies.
 pub const APPROVALS_MAX: usize = 32;
 
-const FORM: &str = "a list such as `2 of treasury, 1 of risk`, each group once, at most 8 groups and 32 approvers in total";
+const FORM: &str =
+    "a list such as `2 of treasury, 1 of risk`, each group once, at most 8 groups and 32 approvers in total";
 
 /// A required number of approvers from one group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,7 +68,8 @@ pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&
         let mut tried = BTreeSet::new();
         assign_seat(approver, &seats, groups, &mut assigned, &mut tried);
     }
-    let filled = |group: &str| seats.iter().enumerate().filter(|(i, g)| **g == group && assigned.contains_key(i)).count();
+    let filled =
+        |group: &str| seats.iter().enumerate().filter(|(i, g)| **g == group && assigned.contains_key(i)).count();
     let shortfall = quorums.iter().map(|q| Quorum { group: q.group.clone(), needed: q.needed - filled(&q.group) });
     shortfall.filter(|q| q.needed > 0).collect()
 }

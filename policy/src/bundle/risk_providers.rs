@@ -1,7 +1,7 @@
 //! `sources.toml`: the risk providers, such as a risk engine, whose signed attestations rules may read.
 
-use super::warnings::Warnings;
 use super::parse::{self, NAME_FORM, Source as File};
+use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +14,8 @@ use toml::Spanned;
 /// The maximum number of keys per provider: the current and the next key, at two sites. A node may have to try each.
 const KEYS_MAX: usize = 4;
 
-const PROVIDER_NAME_FORM: &str = "a-z, 0-9 and `_`, starting with a letter, and not a Cedar keyword or a context record such as `tx`";
+const PROVIDER_NAME_FORM: &str =
+    "a-z, 0-9 and `_`, starting with a letter, and not a Cedar keyword or a context record such as `tx`";
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits, or `p256:` and 66, as `tally keyfile new` prints it";
 
 /// Reserved names: Cedar keywords and the records of the request context.
@@ -79,15 +80,21 @@ struct ProviderToml {
     verdicts: Vec<Spanned<String>>,
 }
 
-/// Reads the file. `roster_keys` are the roster's keys, which a provider must not reuse: a client could otherwise vouch for
-/// itself.
-pub(crate) fn load(file: &str, text: &str, roster_keys: &BTreeSet<String>, warnings: &Warnings) -> Result<RiskProviders, BundleError> {
+/// Reads the file. `roster_keys` are the roster's keys, which a provider must not reuse: a client could otherwise vouch
+/// for itself.
+pub(crate) fn load(
+    file: &str,
+    text: &str,
+    roster_keys: &BTreeSet<String>,
+    warnings: &Warnings,
+) -> Result<RiskProviders, BundleError> {
     if warnings.edition() < Edition::Two {
         return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
     }
     let (rows, file) = (parse::toml::<ProvidersToml>(file, text)?.source, File { file, text });
     if let Some(row) = rows.get(RISK_PROVIDERS_MAX) {
-        return Err(file.error(&row.name, Problem::TooLarge { what: "the number of risk providers", limit: RISK_PROVIDERS_MAX }));
+        return Err(file
+            .error(&row.name, Problem::TooLarge { what: "the number of risk providers", limit: RISK_PROVIDERS_MAX }));
     }
     let mut providers = RiskProviders::new();
     for row in &rows {
@@ -114,7 +121,13 @@ fn source(file: &File<'_>, row: &ProviderToml, roster_keys: &BTreeSet<String>) -
         return Err(file.error(&row.models, missing("risk provider", "it needs at least one entry in `models`")));
     }
     if row.max_score.is_none() && row.verdicts.is_empty() {
-        return Err(file.error(&row.name, missing("risk provider", "it needs `max_score`, `verdicts` or both, to define what its attestations contain")));
+        return Err(file.error(
+            &row.name,
+            missing(
+                "risk provider",
+                "it needs `max_score`, `verdicts` or both, to define what its attestations contain",
+            ),
+        ));
     }
     let mut keys = BTreeMap::new();
     for given in row.keys.get_ref() {

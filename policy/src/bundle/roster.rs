@@ -113,7 +113,8 @@ pub(crate) fn load(file: &str, text: &str) -> Result<RosterFile, BundleError> {
     let cluster = reader.name(&rows.cluster, "cluster", |s| ClusterId::parse(s).ok())?;
     let nodes = rows.node.iter().map(|n| reader.node(n.get_ref())).collect::<Result<Vec<_>, _>>()?;
     let clients = rows.client.iter().map(|c| reader.client(c)).collect::<Result<Vec<_>, _>>()?;
-    let declared_groups = rows.groups.iter().map(|g| reader.name(g, "group", valid_name)).collect::<Result<Vec<_>, _>>()?;
+    let declared_groups =
+        rows.groups.iter().map(|g| reader.name(g, "group", valid_name)).collect::<Result<Vec<_>, _>>()?;
     let groups = clients.iter().flat_map(|c| c.groups.iter().cloned()).chain(declared_groups).collect();
     let tolerance = reader.tolerance(rows.voting.as_ref(), &nodes)?;
     if let Some(row) = rows.earlier.get(EARLIER_MAX) {

@@ -266,7 +266,11 @@ fn check_successor(header: &Header, digest: Digest, previous: &Bundle) -> Result
     }
     if version == before {
         let same = digest == previous.digest();
-        return Err(if same { BundleVerifyError::AlreadyActive } else { BundleVerifyError::Forked { version, active: previous.digest() } });
+        return Err(if same {
+            BundleVerifyError::AlreadyActive
+        } else {
+            BundleVerifyError::Forked { version, active: previous.digest() }
+        });
     }
     if version - before > VERSION_STEP_MAX || header.previous != Some(previous.digest()) {
         return Err(BundleVerifyError::BrokenChain { version, active_version: before, active: previous.digest() });

@@ -1,15 +1,15 @@
 //! Parses test cases strictly, because a partly understood case could pass for the wrong reason.
 
+mod attestations;
 mod evm;
 mod shares;
 mod spend;
-mod attestations;
 
-use super::{CaseAction, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
+use super::{Case, CaseAction, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
 use crate::bundle::{
-    ACCOUNT_FORM, Bundle, Warnings, Files, Cap, NAME_FORM, Source, exact_units, file_text, valid_name, read_address,
-    read_toml,
+    ACCOUNT_FORM, Bundle, Cap, Files, NAME_FORM, Source, Warnings, exact_units, file_text, read_address, read_toml,
+    valid_name,
 };
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +17,9 @@ use tally_domain::facts::{
     Amount, CreditTransfer, Facts, MessageFacts, OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
 };
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
+use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::{
-    Account, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, ApproverName,
+    Account, ApproverName, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName,
     Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
 use toml::Spanned;
@@ -252,7 +252,12 @@ impl Reader<'_> {
         }
         if let Some(opaque) = &row.opaque {
             let (chain, to) = (opaque.chain.clone(), self.address(&opaque.to)?);
-            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts { chain, to, description: "a case says so".into(), call: None })));
+            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts {
+                chain,
+                to,
+                description: "a case says so".into(),
+                call: None,
+            })));
         }
         if let Some(spec) = &row.create_key {
             actions.push(CaseAction::CreateKey(self.key_shape(spec)?));

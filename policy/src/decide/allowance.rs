@@ -1,11 +1,11 @@
 //! Decides about allowances, which let others move value, and about typed data.
 
 use super::exact::ExactFields;
-use super::{Evaluator, Decision, Denial, Fields, in_units, deny_with_error, text, unknown_asset, pending};
+use super::{Decision, Denial, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, AllowanceCap, OpaqueFacts, TransactionFacts, TypedDataFacts,
+    Allowance, AllowanceCap, Amount, AssetRef, Authorization, OpaqueFacts, TransactionFacts, TypedDataFacts,
 };
 use tally_domain::{Edition, UnixMillis};
 
@@ -41,7 +41,13 @@ impl Evaluator<'_> {
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let exact = ExactFields::for_evm([movement.amount].into_iter(), 1, 0.into());
-            return self.decide_movement(&typed.chain, TRANSFER, Ok(RestrictedExpression::new_decimal("0.0")), movement, &exact);
+            return self.decide_movement(
+                &typed.chain,
+                TRANSFER,
+                Ok(RestrictedExpression::new_decimal("0.0")),
+                movement,
+                &exact,
+            );
         }
         let decisions = typed.allowances.iter().map(|allowance| {
             let grant = Grant {

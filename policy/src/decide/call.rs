@@ -1,6 +1,6 @@
 //! Calls of contracts whose ABI the bundle has.
 
-use super::{Evaluator, Decision, Fields, in_units, deny_with_error, text, unknown_asset, pending};
+use super::{Decision, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
@@ -39,7 +39,8 @@ impl Evaluator<'_> {
         ];
         let call_decision = self.evaluate(&call.action(), "tx", record);
         let sent = attached_value(call).map(|tx| self.transaction(&tx));
-        pending::combine(std::iter::once(call_decision).chain(sent)).unwrap_or_else(|| deny_with_error("nothing is called".into()))
+        pending::combine(std::iter::once(call_decision).chain(sent))
+            .unwrap_or_else(|| deny_with_error("nothing is called".into()))
     }
 
     fn value(&self, value: &Value) -> Result<RestrictedExpression, String> {

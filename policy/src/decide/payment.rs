@@ -2,7 +2,7 @@
 
 mod record;
 
-use super::{Evaluator, Decision, deny_with_error, pending};
+use super::{Decision, Evaluator, deny_with_error, pending};
 use crate::bundle::{GroupBy, Limit};
 use crate::charges::is_payee_of;
 use record::{Record, Terms};
@@ -94,7 +94,8 @@ impl Evaluator<'_> {
             && field_matches(&scope.action, "sign_payment")
             && field_matches(&scope.asset, payment.currency.code());
         let paid = || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
-        let counted = || limit.by.contains(&GroupBy::To) && creditors.iter().any(|account| account.naming_hint().is_some());
+        let counted =
+            || limit.by.contains(&GroupBy::To) && creditors.iter().any(|account| account.naming_hint().is_some());
         in_scope && matches!(paid(), paid if paid > 0 && (paid < creditors.len() || counted()))
     }
 }

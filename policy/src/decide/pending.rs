@@ -1,6 +1,6 @@
 //! Handles permits that require approval, and combines the decisions for a request with several parts.
 
-use super::{Evaluator, Decision, Denial, deny_with_error};
+use super::{Decision, Denial, Evaluator, deny_with_error};
 use crate::bundle::Quorum;
 use crate::rules::Rule;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
 
 use super::exact::ExactFields;
-use super::{Evaluator, Decision, Denial, in_units, deny_with_error, unknown_asset, pending};
+use super::{Decision, Denial, Evaluator, deny_with_error, in_units, pending, unknown_asset};
 use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{Network, Reason};
@@ -29,7 +29,8 @@ impl Evaluator<'_> {
         };
         let name = |chain| Network::of_chain(chain).map_or(chain, |network| network.name());
         let requested_name = if requested.is_empty() { "no one network" } else { name(requested) };
-        let why = || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));
+        let why =
+            || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
@@ -61,7 +62,8 @@ impl Evaluator<'_> {
         };
         match pending::combine(payouts.iter().zip(1..).map(decide)) {
             Some(Decision::NeedsApproval(_)) if spend.expires() => {
-                let why = "persons must approve it, and its blockhash will not last until they have: build it with a durable nonce";
+                let why = "persons must approve it, and its blockhash will not last until they have: build it with a \
+                     durable nonce";
                 Decision::Deny(*builtin_denial(Reason::BlockhashExpired, why.into()))
             }
             decision => decision.unwrap_or_else(|| deny_with_error("the transaction does nothing".into())),
@@ -106,8 +108,8 @@ impl Evaluator<'_> {
             }
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
             (Payee::TokenAccount, _) if !is_listed() => format!(
-                "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let the \
-                 transaction create it if it is missing, or put it into a list"
+                "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let \
+                 the transaction create it if it is missing, or put it into a list"
             ),
             (Payee::ProgramAddress, _) if !settings.program_owners.contains(to) => format!(
                 "nobody has a key for the payee {to}: if it is a token account, the tokens would be lost; if it is a \
@@ -121,7 +123,8 @@ impl Evaluator<'_> {
 
 fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
     let too_high = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
-        let why = format!("the {what} is {actual} {unit}, and at most {cap} are paid here (`{setting}` in networks.toml)");
+        let why =
+            format!("the {what} is {actual} {unit}, and at most {cap} are paid here (`{setting}` in networks.toml)");
         if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
     };
     match spend.terms {
@@ -133,9 +136,13 @@ fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial
             let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
             too_high("fee rate", spend.fee_rate, cap, "satoshis for a virtual byte", "max_fee_rate")
         }
-        SpendTerms::Solana { rent, .. } => {
-            too_high("fee", spend.fee.saturating_sub(rent), settings.max_fee.unwrap_or(FEE_LAMPORTS), "lamports", "max_fee")
-        }
+        SpendTerms::Solana { rent, .. } => too_high(
+            "fee",
+            spend.fee.saturating_sub(rent),
+            settings.max_fee.unwrap_or(FEE_LAMPORTS),
+            "lamports",
+            "max_fee",
+        ),
     }
 }
 

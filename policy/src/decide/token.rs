@@ -1,6 +1,6 @@
 //! Builds the Cedar requests for token domains.
 
-use super::{Evaluator, Decision, text};
+use super::{Decision, Evaluator, text};
 use cedar_policy::RestrictedExpression;
 use tally_domain::token::{DomainFacts, TokenFacts};
 

@@ -1,6 +1,6 @@
 //! Builds the Cedar requests for KEKs.
 
-use super::{Evaluator, Decision, Fields, text};
+use super::{Decision, Evaluator, Fields, text};
 use cedar_policy::RestrictedExpression;
 use tally_domain::{KekChange, KekNumber, WrapFacts};
 

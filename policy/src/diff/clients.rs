@@ -12,7 +12,12 @@ use Direction::{Permissive, Restrictive};
 pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
     let removed = old.roster().clients.iter().filter(|old_client| new.roster().client(&old_client.id).is_none());
     let deleted = |old_client: &RosterClient| {
-        let change = Change::new(Restrictive, ROSTER, old_client.id.as_str(), format!("the client is removed ({})", describe(old_client)));
+        let change = Change::new(
+            Restrictive,
+            ROSTER,
+            old_client.id.as_str(),
+            format!("the client is removed ({})", describe(old_client)),
+        );
         change.revoking(rights.held_by(&old_client.id))
     };
     let mut all: Vec<_> = removed.map(deleted).collect();
@@ -33,7 +38,13 @@ fn describe(client: &RosterClient) -> String {
     format!("tenant {}, groups {groups}", client.tenant)
 }
 
-fn changed(old_client: &RosterClient, new_client: &RosterClient, old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
+fn changed(
+    old_client: &RosterClient,
+    new_client: &RosterClient,
+    old: &Bundle,
+    new: &Bundle,
+    rights: &ProtectiveRights<'_>,
+) -> Vec<Change> {
     // The pattern is exhaustive, so a new roster field does not compile until it is handled here. The operators'
     // passkeys are compared separately, per user.
     let RosterClient { id, tenant, intent_key, tls_spki_sha256, groups, operators: _ } = new_client;

@@ -15,21 +15,31 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
         let (before, after) = (old.party.consoles_needed, new.party.consoles_needed);
         if before != after {
             let direction = if after > before { Restrictive } else { Permissive };
-            all.push(change(direction, "", format!("the number of consoles needed for a passkey approval changes from {before} to {after}")));
+            all.push(change(
+                direction,
+                "",
+                format!("the number of consoles needed for a passkey approval changes from {before} to {after}"),
+            ));
         }
     }
     for (direction, verb, this, counterpart) in [(Restrictive, "removed", old, new), (Permissive, "added", new, old)] {
         let Some(this) = this else { continue };
-        let has_url = |node, url| counterpart.is_some_and(|counterpart| counterpart.declared_urls.get(node) == Some(url));
+        let has_url =
+            |node, url| counterpart.is_some_and(|counterpart| counterpart.declared_urls.get(node) == Some(url));
         for (node, url) in this.declared_urls.iter().filter(|(node, url)| !has_url(node, url)) {
             all.push(change(direction, node.as_str(), format!("the console URL {url} is {verb}")));
         }
-        let has_passkey =
-            |one: &EnrolledPasskey| counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one)));
+        let has_passkey = |one: &EnrolledPasskey| {
+            counterpart.is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one)))
+        };
         for one in this.passkeys.iter().filter(|one| !has_passkey(one)) {
             let kind = if one.passkey.synced { "synced" } else { "device-bound" };
             let admin_note = if one.admin { ", which signs bundles," } else { "" };
-            let description = format!("the {kind} passkey {:?}{admin_note} is {verb}; fingerprint: {}", one.label, one.fingerprint_words());
+            let description = format!(
+                "the {kind} passkey {:?}{admin_note} is {verb}; fingerprint: {}",
+                one.label,
+                one.fingerprint_words()
+            );
             all.push(change(direction, one.user.as_str(), description));
         }
         let has_view = |view: &View| counterpart.is_some_and(|counterpart| counterpart.views.contains(view));
@@ -42,7 +52,7 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
 
 /// Whether `one` is the same passkey as `other`, with at least the same rights. The label and ID affect no decision.
 fn covers(one: &EnrolledPasskey, other: &EnrolledPasskey) -> bool {
-    let is_same = (&one.user, &one.passkey.key, one.passkey.synced)
-        == (&other.user, &other.passkey.key, other.passkey.synced);
+    let is_same =
+        (&one.user, &one.passkey.key, one.passkey.synced) == (&other.user, &other.passkey.key, other.passkey.synced);
     is_same && one.admin >= other.admin
 }

@@ -1,7 +1,7 @@
 //! Changes of limits.
 
 use super::{Change, Direction};
-use crate::bundle::{Bundle, GroupBy, LIMITS, Limit, Cap, span_words};
+use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, span_words};
 use crate::summary::format_amount;
 use tally_domain::ClientId;
 use tally_domain::facts::Amount;
@@ -19,7 +19,9 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
             None => (Permissive, "a limit is removed".into()),
         };
         let only = only.and_then(|client| ClientId::parse(client).ok());
-        Change::new(direction, LIMITS, limit.id.as_str(), description).with(Some(describe(limit)), None).removed_with(only)
+        Change::new(direction, LIMITS, limit.id.as_str(), description)
+            .with(Some(describe(limit)), None)
+            .removed_with(only)
     };
     let mut all: Vec<_> = removed.map(deleted).collect();
     for limit in &new.limits {

@@ -34,7 +34,9 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
                 entries.len(),
                 join_first(entries.iter().map(|entry| entry.as_str().to_owned()))
             );
-            all.push(Change::new(direction, &file, name, description).revoking(rights.affected_through(list, old, new)));
+            all.push(
+                Change::new(direction, &file, name, description).revoking(rights.affected_through(list, old, new)),
+            );
         };
         changed(NameUse::Deny, &added, "added");
         changed(NameUse::Allow, &removed, "removed");

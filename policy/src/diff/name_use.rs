@@ -63,7 +63,8 @@ fn by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
     };
     let used = |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition));
     // The scope comes first. It holds only for clients that are in the group.
-    let scope = mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
+    let scope =
+        mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
     let polarities: Vec<Polarity> = scope.chain(conditions.iter().flat_map(used)).collect();
     match rule.effect {
         _ if polarities.is_empty() => NameUse::Unused,

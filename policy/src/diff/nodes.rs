@@ -26,8 +26,9 @@ pub fn node_change(old: &Bundle, new: &Bundle) -> Result<quorum::RosterChange, B
 pub(super) fn roster_changes(old: &Roster, new: &Roster) -> Vec<Change> {
     let node = |item: &str, description: &str| Change::new(Direction::Permissive, ROSTER, item, description);
     let removed = old.nodes.iter().filter(|previous| new.node(&previous.name).is_none());
-    let mut all: Vec<_> =
-        removed.map(|previous| node(previous.name.as_str(), "the node is removed").with(Some(entry(previous)), None)).collect();
+    let mut all: Vec<_> = removed
+        .map(|previous| node(previous.name.as_str(), "the node is removed").with(Some(entry(previous)), None))
+        .collect();
     for current in &new.nodes {
         let previous = old.node(&current.name);
         let description = match previous {
@@ -39,7 +40,8 @@ pub(super) fn roster_changes(old: &Roster, new: &Roster) -> Vec<Change> {
         all.push(node(current.name.as_str(), description).with(previous.map(entry), Some(entry(current))));
     }
     if old.tolerance != new.tolerance {
-        let tolerance = |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
+        let tolerance =
+            |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
         all.push(node("", "the fault tolerance of voting has changed").with(tolerance(old), tolerance(new)));
     }
     let lost = new.earlier.iter().skip(old.earlier.len()).flat_map(|earlier| &earlier.keys_lost);

@@ -1,9 +1,9 @@
 //! Changes of who approves requests, and of who signs bundles.
 
 use super::{Change, Direction};
-use crate::bundle::{Admins, Bundle, GROUPS, Approver, ROSTER};
+use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, ApproverName};
+use tally_domain::{ApproverName, ClientId};
 
 use Direction::{Permissive, Restrictive};
 
@@ -34,7 +34,11 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let (Some(before), Some(after)) = (before, after) else { continue };
         let (joined, left) = (after - before, before - after);
         if !left.is_empty() {
-            all.push(change(Restrictive, name, format!("removed from the approver group: {}", join_names(left.iter()))));
+            all.push(change(
+                Restrictive,
+                name,
+                format!("removed from the approver group: {}", join_names(left.iter())),
+            ));
         }
         if !joined.is_empty() {
             all.push(change(Permissive, name, format!("added to the approver group: {}", join_names(joined.iter()))));
@@ -56,7 +60,8 @@ fn approver(name: &ApproverName, previous: &Approver, current: &Approver, new: &
     let remains = |client: &&ClientId| new.roster().client(client).is_some();
     let removed: Vec<_> = previous.clients.difference(&current.clients).filter(remains).collect();
     if !removed.is_empty() {
-        let description = format!("no longer operates {}, and may approve their requests", join_names(removed.into_iter()));
+        let description =
+            format!("no longer operates {}, and may approve their requests", join_names(removed.into_iter()));
         all.push(change(Permissive, description));
     }
     all
@@ -83,7 +88,11 @@ pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     }
     if old.needed() != new.needed() {
         let render = |needed: Option<usize>| needed.map_or("none".into(), |needed| needed.to_string());
-        let description = format!("the number of admins who must sign changes from {} to {}", render(old.needed()), render(new.needed()));
+        let description = format!(
+            "the number of admins who must sign changes from {} to {}",
+            render(old.needed()),
+            render(new.needed())
+        );
         all.push(change(Permissive, "", description));
     }
     all

@@ -41,16 +41,24 @@ fn deleted(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
     let only = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, description) = match (rule.effect, only.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.
-        (Effect::Forbid, Some(client)) => (Restrictive, format!("a forbid is removed with {client}, the only client it applied to")),
-        (Effect::Permit, Some(client)) => (Restrictive, format!("a permit is removed with {client}, the only client it applied to")),
-        (Effect::Forbid, None) => (Permissive, "a forbid is removed".into()),
-        (Effect::Permit, None) if can_fail(&rule.ast) => {
-            (Permissive, "a permit is removed whose evaluation could fail, and such a failure denies the request".into())
+        (Effect::Forbid, Some(client)) => {
+            (Restrictive, format!("a forbid is removed with {client}, the only client it applied to"))
         }
+        (Effect::Permit, Some(client)) => {
+            (Restrictive, format!("a permit is removed with {client}, the only client it applied to"))
+        }
+        (Effect::Forbid, None) => (Permissive, "a forbid is removed".into()),
+        (Effect::Permit, None) if can_fail(&rule.ast) => (
+            Permissive,
+            "a permit is removed whose evaluation could fail, and such a failure denies the request".into(),
+        ),
         (Effect::Permit, None) => (Restrictive, "a permit is removed".into()),
     };
     let revoked = if rule.effect == Effect::Permit { rights.affected_by(rule) } else { BTreeSet::new() };
-    Change::new(direction, POLICY, &rule.id, description).with(Some(rule.text.clone()), None).removed_with(only).revoking(revoked)
+    Change::new(direction, POLICY, &rule.id, description)
+        .with(Some(rule.text.clone()), None)
+        .removed_with(only)
+        .revoking(revoked)
 }
 
 /// The one client that the rule's scope names.
@@ -63,7 +71,9 @@ fn only_client(rule: &Rule) -> Option<ClientId> {
 /// The change is restrictive if every group that was required before must supply at least as many approvals. Additional
 /// groups are allowed.
 fn approvals(old: &[Quorum], new: &[Quorum]) -> (Direction, String) {
-    let raised = old.iter().all(|previous| new.iter().any(|current| current.group == previous.group && current.needed >= previous.needed));
+    let raised = old
+        .iter()
+        .all(|previous| new.iter().any(|current| current.group == previous.group && current.needed >= previous.needed));
     let render = |quorums: &[Quorum]| match quorums {
         [] => "none".to_owned(),
         some => some.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect::<Vec<_>>().join(", "),

@@ -13,7 +13,7 @@ pub(super) enum Holds {
     Never,
 }
 
-use Holds::{Always, Never, Maybe};
+use Holds::{Always, Maybe, Never};
 
 /// Whether the rule matches this client's requests for this action. Action groups are not expanded, so pass only an
 /// action that is in no group.

@@ -12,8 +12,8 @@ pub enum Problem {
     Missing,
     /// A file that does not belong in a bundle.
     #[error(
-        "this file does not belong in a bundle; remove it, or if it holds a list, test cases or an ABI, give it a name such as lists/vendors.txt, \
-         tests/payouts.case.toml or abi/vault.json"
+        "this file does not belong in a bundle; remove it, or if it holds a list, test cases or an ABI, give it a \
+         name such as lists/vendors.txt, tests/payouts.case.toml or abi/vault.json"
     )]
     UnknownFile,
     /// A stray file from an editor, a word processor or a file manager.
@@ -57,7 +57,9 @@ pub enum Problem {
     #[error("the rule has no @id; give every rule a unique ID, such as @id(\"payouts-small\")")]
     NoId,
     /// An annotation that nothing reads. Ignoring it could lose a condition.
-    #[error("unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals")]
+    #[error(
+        "unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals"
+    )]
     UnknownAnnotation {
         /// Its name.
         name: String,
@@ -148,8 +150,8 @@ pub enum Problem {
     },
     /// As `NonCanonical`, in typed data, where only the request says of which type a value is.
     #[error(
-        "`{given}` does not match an address or a number: write `{written}`; if the value is bytes or text, match both forms with \
-         `containsAny([\"{given}\", \"{written}\"])`"
+        "`{given}` does not match an address or a number: write `{written}`; if the value is bytes or text, match \
+         both forms with `containsAny([\"{given}\", \"{written}\"])`"
     )]
     NonCanonicalTypedValue {
         /// The value as written.
@@ -177,7 +179,8 @@ pub enum Problem {
     },
     /// A bank is matched by one identifier, although a payment file may use another.
     #[error(
-        "a payment file may identify bank `{given}` differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)"
+        "a payment file may identify bank `{given}` differently, or only by the IBAN, and this condition would miss \
+         it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)"
     )]
     SingleBankIdentifier {
         /// The identifier as written.
@@ -203,7 +206,8 @@ pub enum Problem {
     },
     /// A rule names a type of typed data that is decided under a different action.
     #[error(
-        "typed data of the type `{written}` is decided under the action `{action}`, so this rule does not match it; name that action"
+        "typed data of the type `{written}` is decided under the action `{action}`, so this rule does not match it; \
+         name that action"
     )]
     TypeOfOtherAction {
         /// The type, as its standard writes it.
@@ -235,7 +239,8 @@ pub enum Problem {
     },
     /// More than one name for one payee.
     #[error(
-        "this payee is called `{name}` here and `{other}` elsewhere; approvers see a single name, so use the same one everywhere"
+        "this payee is called `{name}` here and `{other}` elsewhere; approvers see a single name, so use the same \
+         one everywhere"
     )]
     ConflictingPayeeNames {
         /// The name here.
@@ -253,7 +258,8 @@ pub enum Problem {
     HashInName,
     /// A decimal point that may have been meant as a thousands separator.
     #[error(
-        "`{given}` is {value}, because the digits after a point are decimals; write `{thousands}` if you mean thousands, otherwise `{value}`"
+        "`{given}` is {value}, because the digits after a point are decimals; write `{thousands}` if you mean \
+         thousands, otherwise `{value}`"
     )]
     Thousands {
         /// The number as written.
@@ -265,12 +271,14 @@ pub enum Problem {
     },
     /// More columns than an entry and its name.
     #[error(
-        "a line must have one address or account and at most one name; remove the other columns, or quote names that contain commas"
+        "a line must have one address or account and at most one name; remove the other columns, or quote names that \
+         contain commas"
     )]
     Columns,
     /// A second contract of a native coin, given only in part or in the wrong row.
     #[error(
-        "`also` names a contract that moves the same balance as a native coin; set it in the coin's own entry, together with `also_decimals`, the contract's decimals"
+        "`also` names a contract that moves the same balance as a native coin; set it in the coin's own entry, \
+         together with `also_decimals`, the contract's decimals"
     )]
     InvalidAlso,
     /// Something that nodes of the first release do not read.
@@ -281,8 +289,8 @@ pub enum Problem {
     },
     /// Two assets of one name.
     #[error(
-        "asset `{value}` appears twice; remove one, or if a native coin and a contract share one balance, name the contract in the coin's entry with \
-         `also = \"0x...\"` and `also_decimals`"
+        "asset `{value}` appears twice; remove one, or if a native coin and a contract share one balance, name the \
+         contract in the coin's entry with `also = \"0x...\"` and `also_decimals`"
     )]
     DuplicateAsset {
         /// The asset.
@@ -303,11 +311,15 @@ pub enum Problem {
         value: String,
     },
     /// A forbid with approvals. Only permits can require approval.
-    #[error("a forbid cannot have @approvals, because no approval overrides it; remove the annotation, or move it to a permit")]
+    #[error(
+        "a forbid cannot have @approvals, because no approval overrides it; remove the annotation, or move it to a \
+         permit"
+    )]
     ForbidWithApprovals,
     /// A rule requires approval for an action that cannot wait for it.
     #[error(
-        "the rule has @approvals but names action `{action}`, which cannot wait for approval and would always be denied; only signing, `reveal`, key retirement or destruction, and share changes can require approval"
+        "the rule has @approvals but names action `{action}`, which cannot wait for approval and would always be \
+         denied; only signing, `reveal`, key retirement or destruction, and share changes can require approval"
     )]
     ApprovalsUnsupported {
         /// The action.
@@ -315,7 +327,8 @@ pub enum Problem {
     },
     /// A quorum that nobody could ever meet.
     #[error(
-        "group `{group}` has {persons} approvers, fewer than the {needed} that the rule needs; add approvers or require fewer"
+        "group `{group}` has {persons} approvers, fewer than the {needed} that the rule needs; add approvers or \
+         require fewer"
     )]
     GroupTooSmall {
         /// The group.
@@ -327,7 +340,8 @@ pub enum Problem {
     },
     /// Quorums that nobody could ever meet together.
     #[error(
-        "`{approvals}` needs more approvers than its groups have together; an approver in two groups counts for only one of them"
+        "`{approvals}` needs more approvers than its groups have together; an approver in two groups counts for only \
+         one of them"
     )]
     GroupsOverlap {
         /// The annotation as written.
@@ -378,8 +392,9 @@ pub enum Problem {
     },
     /// A case that asks for nothing, or for two things.
     #[error(
-        "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, \
-         `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
+        "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, \
+         `message`, `raw`, `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and \
+         `reshare_key`"
     )]
     CaseNeedsOneAction,
     /// A case's key has fields that do not fit its backing.

@@ -26,7 +26,9 @@ pub enum BundleVerifyError {
         known: u32,
     },
     /// A signature is invalid or is not an admin's.
-    #[error("the signature of `{key}` does not verify, or the key does not belong to an admin; remove it, or sign again")]
+    #[error(
+        "the signature of `{key}` does not verify, or the key does not belong to an admin; remove it, or sign again"
+    )]
     Signature {
         /// The key that the signature names.
         key: String,
@@ -46,7 +48,9 @@ pub enum BundleVerifyError {
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadRosterChange),
     /// It changes nodes and something else.
-    #[error("a bundle that changes nodes must change nothing else; move this change to the next bundle: {file}: {words}")]
+    #[error(
+        "a bundle that changes nodes must change nothing else; move this change to the next bundle: {file}: {words}"
+    )]
     MixedNodeChange {
         /// The file of the first other change.
         file: String,
@@ -74,7 +78,10 @@ pub enum BundleVerifyError {
         most_ms: u64,
     },
     /// Another bundle of the active version.
-    #[error("a different bundle with version {version} is already active ({active}), so this one is a fork; use a higher version")]
+    #[error(
+        "a different bundle with version {version} is already active ({active}), so this one is a fork; use a higher \
+         version"
+    )]
     Forked {
         /// The version of both.
         version: u64,
@@ -94,7 +101,8 @@ pub enum BundleVerifyError {
     AlreadyActive,
     /// The bundle is not a valid successor of the active one.
     #[error(
-        "version {version} does not follow the active bundle: the next version must be {active_version} + 1 (or slightly higher, to skip vetoed versions) and name {active} as its predecessor"
+        "version {version} does not follow the active bundle: the next version must be {active_version} + 1 (or \
+         slightly higher, to skip vetoed versions) and name {active} as its predecessor"
     )]
     BrokenChain {
         /// Its version.

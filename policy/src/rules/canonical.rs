@@ -130,7 +130,10 @@ mod tests {
         ] {
             is(bank(text), want);
         }
-        assert_eq!((ten_thousandths("5.0"), ten_thousandths("-0.25"), ten_thousandths("1.2345")), (Some(50_000), Some(-2_500), Some(12_345)));
+        assert_eq!(
+            (ten_thousandths("5.0"), ten_thousandths("-0.25"), ten_thousandths("1.2345")),
+            (Some(50_000), Some(-2_500), Some(12_345))
+        );
     }
 
     #[test]

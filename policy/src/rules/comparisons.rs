@@ -1,11 +1,11 @@
 //! Checks comparisons of request fields with literals. Each literal must be a possible value of the field.
 
-use super::ranges::{range, canonical_operator};
-use super::references::{Definitions, Finding, entity_ids};
 use super::canonical;
-use crate::bundle::{Kind, ListEntry, is_invisible, has_bad_checksum};
+use super::ranges::{canonical_operator, range};
+use super::references::{Definitions, Finding, entity_ids};
+use crate::bundle::{Kind, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
-use crate::vocabulary::{Form, ALLOWANCE_METHODS, METHODS, TRANSFER_METHODS, SERVICES, SPEND_METHODS, TYPES, form_of};
+use crate::vocabulary::{ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, form_of};
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
 
@@ -62,7 +62,8 @@ impl Definitions<'_> {
             let entries = self.lists.get(*name);
             entries.is_some_and(|entries| !entries.is_empty() && !entries.iter().any(is_same_kind))
         };
-        let why = "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts";
+        let why = "the list has no entries of this kind; blockchain requests use addresses, and payment files use \
+             bank accounts";
         let names = entity_ids("List", lists).into_iter().filter(is_wrong_kind);
         names.map(|name| Finding::warning(name, Problem::PossibleTypo { given: name.into(), why })).collect()
     }
@@ -99,10 +100,13 @@ impl Definitions<'_> {
             Form::Method | Form::AllowanceMethod => {
                 let is_spend_method = SPEND_METHODS.contains(&text) && self.warnings.edition() >= Edition::Two;
                 let decoded = METHODS.contains(&text) || is_spend_method || self.contracts.has_method(text);
-                let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the schema), and the functions of the contracts in contracts.toml";
+                let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the \
+                     schema), and the functions of the contracts in contracts.toml";
                 require_known(decoded, "method", known, Edition::One).or_else(|| self.check_method_action(form, text))
             }
-            Form::Choices(choices) => require_known(choices.all.contains(&text), choices.what, choices.hint, choices.since),
+            Form::Choices(choices) => {
+                require_known(choices.all.contains(&text), choices.what, choices.hint, choices.since)
+            }
             Form::Currency => require_known(
                 Currency::parse(text).is_some(),
                 "currency",
@@ -146,7 +150,8 @@ impl Definitions<'_> {
                 text,
                 "bank identifier",
                 canonical::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
-                "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as `USABA:021000021`",
+                "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as \
+                 `USABA:021000021`",
             ),
             Form::Type => self.check_known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
             Form::Service | Form::Instrument | Form::Text => why_unlikely(form, text).map(unlikely),
@@ -171,7 +176,11 @@ impl Definitions<'_> {
                 "transfer method",
                 "it grants an allowance, so use `context.allowance.method` with the action `sign_allowance`",
             ),
-            _ => (TRANSFER_METHODS, "allowance method", "it moves value, so use `context.tx.method` with the action `sign`"),
+            _ => (
+                TRANSFER_METHODS,
+                "allowance method",
+                "it moves value, so use `context.tx.method` with the action `sign`",
+            ),
         };
         let wrong = others.contains(&method) && !self.contracts.has_method(method);
         wrong.then(|| Finding::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
@@ -203,7 +212,9 @@ impl<'a> Literal<'a> {
 fn check_canonical(text: &str, what: &'static str, canonical: Option<String>, want: &'static str) -> Option<Finding> {
     match canonical {
         Some(written) if written == text => None,
-        Some(written) => Some(Finding::new(text, Problem::NonCanonical { what, given: text.into(), written }, Edition::Two)),
+        Some(written) => {
+            Some(Finding::new(text, Problem::NonCanonical { what, given: text.into(), written }, Edition::Two))
+        }
         None => Some(Finding::new(text, Problem::Value { what, given: text.into(), want }, Edition::Two)),
     }
 }
@@ -226,7 +237,8 @@ fn key_attribute(form: Form, text: &str) -> (bool, &'static str, &'static str) {
         Form::Scheme => (
             Scheme::parse(text).is_ok() || HsmScheme::parse(text).is_ok(),
             "scheme",
-            "the schemes are `ecdsa-secp256k1`, `ed25519`, `schnorr-secp256k1-taproot`, and in an HSM `ecdsa-p256`, `rsa-3072` too",
+            "the schemes are `ecdsa-secp256k1`, `ed25519`, `schnorr-secp256k1-taproot`, and in an HSM `ecdsa-p256`, \
+             `rsa-3072` too",
         ),
         _ => (
             Purpose::parse(text).is_ok_and(|purpose| !matches!(purpose, Purpose::Wrap | Purpose::Tokenize)),
@@ -243,7 +255,8 @@ fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
         _ if text.is_empty() || text.starts_with(PROPRIETARY) => return None,
         Form::Service => (
             SERVICES.contains(&text),
-            "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and `NURG`",
+            "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and \
+             `NURG`",
         ),
         Form::Instrument => (code(), "ISO 20022 codes consist of upper-case letters and digits, such as `INST`"),
         _ => (!text.contains(is_invisible), "there is an invisible character in it"),

@@ -28,8 +28,8 @@ pub(super) struct ConditionCache<'a> {
     results: Vec<Option<bool>>,
 }
 
-/// The attribute that a record lacked, if that is the error. Cedar has it only in the message; if that ever changes, the
-/// error counts as any other and denies.
+/// The attribute that a record lacked, if that is the error. Cedar has it only in the message; if that ever changes,
+/// the error counts as any other and denies.
 pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
     let EvaluationError::RecordAttrDoesNotExist(absent) = error else { return None };
     absent.to_string().split('`').nth(1).map(str::to_owned)

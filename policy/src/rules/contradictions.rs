@@ -27,8 +27,11 @@ fn check_conjunction(mut expressions: Vec<&Value>, found: &mut Vec<Finding>) {
             let name = format!("context.{}", field.join("."));
             let first = *equal.entry(field).or_insert(value);
             if first != value {
-                let problem =
-                    Problem::Contradiction { field: name.into(), one: literal_text(first).into(), other: literal_text(value).into() };
+                let problem = Problem::Contradiction {
+                    field: name.into(),
+                    one: literal_text(first).into(),
+                    other: literal_text(value).into(),
+                };
                 found.push(Finding::warning(&literal_text(value), problem));
             }
         } else {

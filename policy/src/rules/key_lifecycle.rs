@@ -9,8 +9,8 @@ use serde_json::json;
 /// The names of these actions.
 pub(super) const ACTIONS: [&str; 5] = ["retire_key", "destroy_key", "refresh_key", "repair_key", "reshare_key"];
 
-/// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack; such an
-/// error denies the request.
+/// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack;
+/// such an error denies the request.
 pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bool {
     without_lifecycle_actions(policy).is_some_and(|set| {
         Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()

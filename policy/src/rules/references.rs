@@ -3,8 +3,8 @@
 
 use super::contradictions::contradictions;
 use crate::bundle::{
-    ACCOUNT_FORM, Assets, Contracts, Warnings, Groups, KeyNames, Lists, NAME_FORM, RiskProviders, address_in, iban,
-    has_bad_checksum, address_problem, valid_name,
+    ACCOUNT_FORM, Assets, Contracts, Groups, KeyNames, Lists, NAME_FORM, RiskProviders, Warnings, address_in,
+    address_problem, has_bad_checksum, iban, valid_name,
 };
 use crate::error::Problem;
 use serde_json::Value;
@@ -78,9 +78,11 @@ impl Definitions<'_> {
     fn entity(&self, kind: &str, id: &str) -> Option<Finding> {
         let (exists, what, hint) = match kind {
             "List" => (self.lists.contains_key(id), "list", "lists are the files lists/*.txt of the bundle"),
-            "Group" => {
-                (self.groups.contains(id), "group", "client groups are defined in roster.toml, on a client or in the top-level `groups`")
-            }
+            "Group" => (
+                self.groups.contains(id),
+                "group",
+                "client groups are defined in roster.toml, on a client or in the top-level `groups`",
+            ),
             "Client" => {
                 let exists = self.roster.clients.iter().any(|c| c.id.as_str() == id);
                 (exists, "client", "clients are defined in roster.toml")
@@ -145,8 +147,11 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
 }
 
 fn account(id: &str) -> Option<Finding> {
-    let spelling =
-        |canonical: Account| Problem::NonCanonical { what: "account", given: id.into(), written: canonical.to_string() };
+    let spelling = |canonical: Account| Problem::NonCanonical {
+        what: "account",
+        given: id.into(),
+        written: canonical.to_string(),
+    };
     match (Account::parse(id), iban(id)) {
         (Some(account), _) if account.as_str() == id => None,
         (Some(account), _) => Some(Finding::new(id, spelling(account), Edition::Two)),

@@ -2,7 +2,7 @@
 //! value that it can never have.
 
 use super::references::Finding;
-use crate::bundle::{RiskProviders, RiskProvider};
+use crate::bundle::{RiskProvider, RiskProviders};
 use crate::error::Problem;
 use serde_json::Value;
 use tally_domain::Edition;
@@ -58,7 +58,8 @@ fn is_context(expression: &Value) -> bool {
 
 /// Reports literals in a comparison that are not among a provider's verdicts or models.
 fn unknown_literals(operator: &str, operands: &Value, providers: &RiskProviders) -> Vec<Finding> {
-    let (Some(left), Some(right), "==" | "!=" | "contains") = (operands.get("left"), operands.get("right"), operator) else {
+    let (Some(left), Some(right), "==" | "!=" | "contains") = (operands.get("left"), operands.get("right"), operator)
+    else {
         return Vec::new();
     };
     let mut sides = [(left, right), (right, left)].into_iter();

@@ -126,7 +126,8 @@ impl Scopes {
         };
         let may_match =
             self.by_actions.iter().filter(|(named, _)| named.as_ref().is_none_or(|named| named.iter().any(covers)));
-        let ids = BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.evaluate(request, policies, entities)));
+        let ids =
+            BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.evaluate(request, policies, entities)));
         self.list.iter().enumerate().filter(|(_, scope)| ids.contains(&scope.id)).map(|(number, _)| number).collect()
     }
 }

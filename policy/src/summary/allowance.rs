@@ -1,10 +1,10 @@
 //! Summaries of allowances and typed data.
 
-use super::{amount_of, payee_suffix, contract, movement_text, on_behalf, sanitize, safe};
+use super::{amount_of, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
 use tally_domain::UnixMillis;
-use tally_domain::facts::{Allowance, AssetRef, Authorization, AllowanceCap, TypedDataFacts};
+use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
 
 pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
     let or = |text: &str, none: &str| if text.is_empty() { none.to_owned() } else { sanitize(text) };

@@ -53,7 +53,9 @@ fn format_value(edition: Edition, value: &Value) -> String {
             format!("all {symbol} (the largest number)")
         }
         Value::Units { amount, symbol, decimals } => format!("{} {symbol}", format_amount(amount, *decimals)),
-        Value::Set(all) => format!("[{}]", all.iter().map(|one| format_value(edition, one)).collect::<Vec<_>>().join(", ")),
+        Value::Set(all) => {
+            format!("[{}]", all.iter().map(|one| format_value(edition, one)).collect::<Vec<_>>().join(", "))
+        }
         // Arrays contain only single-word ABI values, never tuples.
         Value::Record(_) => String::new(),
     }

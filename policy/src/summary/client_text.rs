@@ -96,7 +96,12 @@ mod tests {
     use super::*;
 
     fn lines(message: &[u8]) -> String {
-        ClientText { message: Some(message), ..ClientText::default() }.lines().lines().skip(2).collect::<Vec<_>>().join("\n")
+        ClientText { message: Some(message), ..ClientText::default() }
+            .lines()
+            .lines()
+            .skip(2)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Summaries of the calls that a Safe makes once enough of its owners have signed.
 
-use super::{call, payee_suffix, effects, sanitize, summary};
+use super::{call, effects, payee_suffix, sanitize, summary};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
 use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
@@ -21,7 +21,8 @@ fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
     let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, &call.to));
     let head = match call.delegated {
         true => format!(
-            "; DELEGATECALL: the code of {to} runs as the Safe itself. It may take all that the Safe has, and change its owners"
+            "; DELEGATECALL: the code of {to} runs as the Safe itself. It may take all that the Safe has, and change \
+             its owners"
         ),
         false => format!("; the Safe calls {to}"),
     };
@@ -33,8 +34,11 @@ fn one_call(bundle: &Bundle, safe_address: &str, call: &SafeCall) -> String {
                 Some(Err(why)) => why,
                 None => opaque.description.clone(),
             };
-            let self_call_note =
-                if call.to == safe_address { ". It is the Safe itself, whose owners and modules may change" } else { "" };
+            let self_call_note = if call.to == safe_address {
+                ". It is the Safe itself, whose owners and modules may change"
+            } else {
+                ""
+            };
             format!("{head}; what this does is not known: {}{self_call_note}", sanitize(&why))
         }
         other => format!("{head}: {}", summary(bundle, other)),

@@ -21,7 +21,10 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
     let mut parts = vec![format!("{what} on {network}")];
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
-            parts.push(format!("{total_out} leave in all, from {inputs} {}", if *inputs == 1 { "coin" } else { "coins" }));
+            parts.push(format!(
+                "{total_out} leave in all, from {inputs} {}",
+                if *inputs == 1 { "coin" } else { "coins" }
+            ));
             parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
             parts.extend(match *lock_time {
                 0 => None,

@@ -251,7 +251,8 @@ const TOKEN_FORMS: Choices = Choices {
 const CHANGES: Choices = Choices {
     what: "token domain change",
     all: tally_domain::token::DOMAIN_CHANGES,
-    hint: "the valid values are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and `delete`",
+    hint: "the valid values are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and \
+         `delete`",
     since: Edition::One,
 };
 

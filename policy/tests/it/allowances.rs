@@ -1,14 +1,16 @@
 //! Allowances, NFTs and typed data: how rules and limits treat them, and what approvers are shown.
 
 use crate::common::bundle::*;
-use crate::common::treasury::{DAVE, ApprovalFixture, change, treasury};
+use crate::common::treasury::{ApprovalFixture, DAVE, change, treasury};
 use tally_domain::approval::Verdict::{Approve, Reject};
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, Facts, MessageFacts, AllowanceCap, Movement, OnBehalf, TransactionFacts,
-    TypedDataFacts,
+    Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, MessageFacts, Movement, OnBehalf,
+    TransactionFacts, TypedDataFacts,
 };
 use tally_domain::{ClientId, Edition, KeyName, LimitId, Reason, UnixMillis};
-use tally_policy::{Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, charges, single_use_id, buckets, summary};
+use tally_policy::{
+    Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, buckets, charges, single_use_id, summary,
+};
 
 const DEED: &str = "0x00000000000000000000000000000000000deed5";
 /// Thirteen hours before the example's rules for the night.
@@ -16,7 +18,15 @@ const NOON: UnixMillis = UnixMillis(1_795_262_400_000);
 
 fn allowance(asset: AssetRef, most: AllowanceCap) -> Allowance {
     let keeper = asset.contract().unwrap().to_owned();
-    Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender: VENDOR.into(), submit_by: None, expires_at: None }
+    Allowance {
+        asset,
+        cap: most,
+        owner: String::new(),
+        registry: keeper,
+        spender: VENDOR.into(),
+        submit_by: None,
+        expires_at: None,
+    }
 }
 
 fn usdc_allowance(units: u128) -> Allowance {
@@ -184,7 +194,10 @@ fn allowance_needs_the_approvers_that_its_rule_requires() {
         assert_eq!(denied(fixture.decide(&[("dave", DAVE, Reject)])).reason, Reason::Rejected);
     }
     // Approvers are not asked about a request that a limit can never allow.
-    let fixture = ApprovalFixture::with(&files, tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), AllowanceCap::Unlimited)]));
+    let fixture = ApprovalFixture::with(
+        &files,
+        tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), AllowanceCap::Unlimited)]),
+    );
     assert_eq!(denied(fixture.decide(&[])).reason, Reason::VelocityLimit);
 }
 
@@ -201,7 +214,10 @@ fn same_argument_is_an_erc20_amount_or_an_nft_id_depending_on_the_contract() {
     let deed = || AssetRef::Contract(DEED.into());
     assert_eq!(decision_for(&b, &tx("approve", seven(deed()))), permit("piece"));
     let item = AssetRef::Item { contract: DEED.into(), id: amount(7) };
-    assert_eq!(decision_for(&b, &tx("approve", vec![allowance(item.clone(), AllowanceCap::UpTo(amount(1)))])), permit("piece"));
+    assert_eq!(
+        decision_for(&b, &tx("approve", vec![allowance(item.clone(), AllowanceCap::UpTo(amount(1)))])),
+        permit("piece")
+    );
     let moved = |asset, n| {
         let movement =
             tally_domain::facts::Movement { asset, amount: amount(n), from: VENDOR.into(), to: VENDOR.into() };
@@ -257,7 +273,8 @@ fn unrecognised_typed_data_is_decided_by_its_domain_alone() {
         r#"@id("salted") permit (principal, action == Action::"sign_typed_data", resource)
            when { context.typed.salt == "0x07" };"#,
     );
-    let with_salt = |typed: TypedDataFacts| sign_as(&salted_bundle, "payout-service", "portal", &Facts::TypedData(typed), NOON);
+    let with_salt =
+        |typed: TypedDataFacts| sign_as(&salted_bundle, "payout-service", "portal", &Facts::TypedData(typed), NOON);
     assert_eq!(with_salt(salted), permit("salted"));
     assert_eq!(near_misses(&denied(with_salt(session)))[0].0, "salted");
     // Typed data that grants an allowance is decided as an allowance.
@@ -394,7 +411,10 @@ fn allowance_forbids_also_apply_to_unknown_assets_and_chains() {
     let none = allowance(token(), AllowanceCap::UpTo(amount(0)));
     assert_eq!(decision_for(&little, &tx("approve", vec![none])), permit("all"));
     // A rule that permits allowances does not permit unknown assets.
-    assert_eq!(denied(decision_for(&with_rules(ANYTHING_ALLOWED), &tx("approve", vec![unlimited]))).reason, Reason::TxOpaque);
+    assert_eq!(
+        denied(decision_for(&with_rules(ANYTHING_ALLOWED), &tx("approve", vec![unlimited]))).reason,
+        Reason::TxOpaque
+    );
 }
 
 #[test]

@@ -6,10 +6,11 @@ use Verdict::{Approve, Reject};
 use tally_domain::approval::{Approval, Verdict};
 use tally_domain::dsse::Envelope;
 use tally_domain::facts::{Facts, MessageFacts};
-use tally_domain::{ClusterId, Digest, ApproverName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, ClusterId, Digest, Reason, RequestId, Tenant, UnixMillis};
 use tally_policy::{
-    APPROVAL_VALIDITY_MAX_MS, APPROVALS_MAX, Approvals, Decision, MESSAGE_DISPLAY_MAX_BYTES, ApprovalRequirement, InvalidApproval, ClientText,
-    check_approval, decide_approved, approval_text, approval_text_with, summary, summary_digest,
+    APPROVAL_VALIDITY_MAX_MS, APPROVALS_MAX, ApprovalRequirement, Approvals, ClientText, Decision, InvalidApproval,
+    MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, check_approval, decide_approved, summary,
+    summary_digest,
 };
 
 fn large() -> Facts {
@@ -45,7 +46,10 @@ fn request_is_pending_until_each_group_has_enough_approvals() {
     assert_eq!(after(2), path("1 risk"));
     assert_eq!(fixture.decide(&all), permit("payouts-large"));
     // Group order does not matter. Dave can count only for risk, so Carol counts for treasury.
-    let reordered = ApprovalFixture::with(&changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk, 1 of treasury"), large());
+    let reordered = ApprovalFixture::with(
+        &changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk, 1 of treasury"),
+        large(),
+    );
     assert_eq!(reordered.decide(&all[1..]), permit("payouts-large"));
 }
 
@@ -64,7 +68,10 @@ fn the_initiator_and_second_keys_do_not_count() {
     let verdicts = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
     assert_eq!(missing(fixture.decide(&verdicts)).1, "1 treasury");
     let by_alice = fixture.approval("alice", Approve).sign(&key(ALICE));
-    assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &by_alice, EVENING), Err(InvalidApproval::Initiator));
+    assert_eq!(
+        check_approval(&fixture.bundle, &fixture.subject(), &by_alice, EVENING),
+        Err(InvalidApproval::Initiator)
+    );
     // Bob approves with both of his keys.
     let verdicts = [("bob", BOB, Approve), ("bob", BOBS_SECOND, Approve), ("dave", DAVE, Approve)];
     assert_eq!(missing(fixture.decide(&verdicts)).1, "1 treasury");
@@ -99,7 +106,10 @@ fn a_rejection_is_final() {
     let signed = rejection.sign(&key(DAVE));
     assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &signed, EVENING), Ok(rejection.clone()));
     let other = Approval { request_id: RequestId([9; 16]), ..rejection }.sign(&key(DAVE));
-    assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &other, EVENING), Err(InvalidApproval::OtherRequest));
+    assert_eq!(
+        check_approval(&fixture.bundle, &fixture.subject(), &other, EVENING),
+        Err(InvalidApproval::OtherRequest)
+    );
 }
 
 #[test]
@@ -120,7 +130,10 @@ fn approval_is_bound_to_request_approval_text_and_bundle() {
             Approval { approver: ApproverName::parse("bob").unwrap(), ..good.clone() },
             InvalidApproval::Bad(tally_domain::approval::BadApproval::Signature),
         ),
-        (Approval { approver: ApproverName::parse("mallory").unwrap(), ..good.clone() }, InvalidApproval::UnknownApprover),
+        (
+            Approval { approver: ApproverName::parse("mallory").unwrap(), ..good.clone() },
+            InvalidApproval::UnknownApprover,
+        ),
         (Approval { expires_at: EVENING, ..good.clone() }, InvalidApproval::Expired),
         (
             Approval { expires_at: EVENING.plus(APPROVAL_VALIDITY_MAX_MS + 1_001), ..good.clone() },
@@ -141,7 +154,8 @@ fn approval_is_bound_to_request_approval_text_and_bundle() {
 fn all_approvals_are_ignored_if_there_are_more_than_the_maximum() {
     let fixture = ApprovalFixture::new(large());
     let verdicts = [("bob", BOB), ("carol", CAROL), ("dave", DAVE)];
-    let mut envelopes: Vec<Envelope> = verdicts.map(|(who, seed)| fixture.approval(who, Approve).sign(&key(seed))).into();
+    let mut envelopes: Vec<Envelope> =
+        verdicts.map(|(who, seed)| fixture.approval(who, Approve).sign(&key(seed))).into();
     envelopes.resize(APPROVALS_MAX, envelopes[0].clone());
     let decide = |envelopes: &[Envelope]| {
         let approvals = Approvals::collect(&fixture.bundle, &fixture.subject(), envelopes, EVENING);
@@ -198,7 +212,8 @@ fn messages_need_approval(edition: &str) -> Files {
 fn approvers_see_the_approval_text_and_the_clients_note() {
     let message = "I give my half of the boat to Ines.\n\u{202e}agreed by  all\n";
     let facts = || Facts::Message(MessageFacts { bytes: message.len() as u64, text: true, on_behalf: None });
-    let client_text = ClientText { message: Some(message.as_bytes()), why_not_text: None, note: "as agreed \u{200b}on Monday" };
+    let client_text =
+        ClientText { message: Some(message.as_bytes()), why_not_text: None, note: "as agreed \u{200b}on Monday" };
     let render = |edition| {
         let fixture = ApprovalFixture::with(&messages_need_approval(edition), facts());
         let rendered = approval_text_with(&fixture.bundle, &fixture.request(), &client_text);

@@ -7,7 +7,7 @@ use prost::Message as _;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Digest, Reason, UnixMillis};
 use tally_policy::{
-    BUNDLE_TYPE, Bundle, Decision, TIME_LOCK_DEFAULT_MS, BundleVerifyError, SignedBundle, Trust, VALIDITY_MAX_MS,
+    BUNDLE_TYPE, Bundle, BundleVerifyError, Decision, SignedBundle, TIME_LOCK_DEFAULT_MS, Trust, VALIDITY_MAX_MS,
     VERSION_STEP_MAX, Validity,
 };
 
@@ -108,7 +108,10 @@ fn a_bundle_is_valid_for_a_month_at_most() {
     let long = edited(&first(), |body| body.not_after_ms += 1);
     assert!(matches!(refused_at(&long, Trust::Pinned(long.digest()), EVENING), BundleVerifyError::Validity { .. }));
     let unlimited = edited(&first(), |body| (body.not_before_ms, body.not_after_ms) = (0, 0));
-    assert!(matches!(refused_at(&unlimited, Trust::Reopened(unlimited.digest()), EVENING), BundleVerifyError::Validity { .. }));
+    assert!(matches!(
+        refused_at(&unlimited, Trust::Reopened(unlimited.digest()), EVENING),
+        BundleVerifyError::Validity { .. }
+    ));
 }
 
 #[test]

@@ -49,8 +49,12 @@ fn failed_case_shows_actual_and_expected_results() {
 fn uncovered_thresholds_are_reported() {
     let files = changed(CASES, "amount = \"1001\"", "amount = \"1002\"");
     let location = |line, column| tally_policy::SourceLocation { line, column };
-    let expected =
-        Threshold { file: "policy.cedar".into(), location: location(8, 54), current: "1000".into(), mutated: "1001".into() };
+    let expected = Threshold {
+        file: "policy.cedar".into(),
+        location: location(8, 54),
+        current: "1000".into(),
+        mutated: "1001".into(),
+    };
     assert_eq!(untested(&files), [expected]);
     let mut none = treasury();
     none.remove(CASES);
@@ -99,10 +103,15 @@ fn every_kind_of_request_can_be_a_case() {
         "message = { bytes = 1, text = true }",
         "raw = { bytes = 32 }",
         "opaque = { chain = 'eip155:1', to = '0x00000000000000000000000000000000deadbeef' }",
-        "payment = { debtor = 'DE89370400440532013000', creditor = 'NL91ABNA0417164300', currency = 'EUR', amount = '1.50' }",
-        "transfer = { chain = 'eip155:1', method = 'transferFrom', asset = 'DEED', item = '1', amount = '1', from = '0x00000000000000000000000000000000deadbeef', to = '0x00000000000000000000000000000000deadbeef', fee = '0' }",
-        "allowance = { chain = 'eip155:1', method = 'approve', asset = 'USDC', unlimited = true, spender = '0x00000000000000000000000000000000deadbeef' }",
-        "allowance = { chain = 'eip155:1', method = 'Permit', domain = 'USDC', asset = 'USDC', amount = '1', spender = '0x00000000000000000000000000000000deadbeef' }",
+        "payment = { debtor = 'DE89370400440532013000', creditor = 'NL91ABNA0417164300', currency = 'EUR', amount = \
+         '1.50' }",
+        "transfer = { chain = 'eip155:1', method = 'transferFrom', asset = 'DEED', item = '1', amount = '1', from = \
+         '0x00000000000000000000000000000000deadbeef', to = '0x00000000000000000000000000000000deadbeef', fee = '0' \
+         }",
+        "allowance = { chain = 'eip155:1', method = 'approve', asset = 'USDC', unlimited = true, spender = \
+         '0x00000000000000000000000000000000deadbeef' }",
+        "allowance = { chain = 'eip155:1', method = 'Permit', domain = 'USDC', asset = 'USDC', amount = '1', spender \
+         = '0x00000000000000000000000000000000deadbeef' }",
         "typed_data = { chain = 'eip155:1', domain = 'Vendor', primary = 'Session', fields = ['a=b'] }",
         "create_key = { backing = 'threshold', scheme = 'ed25519', purpose = 'message', t = 2, n = 3 }",
         "create_key = { backing = 'hsm', scheme = 'rsa-3072', purpose = 'raw', home = 'node-1' }",

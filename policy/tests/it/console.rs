@@ -9,7 +9,7 @@ use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::{Envelope, Signature, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
 use tally_domain::*;
-use tally_policy::{Direction, Edit, EnrolledPasskey, Screen, InvalidApproval, changes, check_approval, lookalike_key};
+use tally_policy::{Direction, Edit, EnrolledPasskey, InvalidApproval, Screen, changes, check_approval, lookalike_key};
 
 const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
 
@@ -50,8 +50,7 @@ fn edited(path: &str, from: &str, to: &str) -> Files {
 }
 
 fn passkey_signature(seed: u8, digest: Digest, urls: &[&str]) -> Signature {
-    let assertions =
-        urls.iter().map(|url| Assertion::simulated(&key(seed), "tally.example", url, digest.as_bytes()));
+    let assertions = urls.iter().map(|url| Assertion::simulated(&key(seed), "tally.example", url, digest.as_bytes()));
     let signature = PasskeySignature { assertions: assertions.collect(), batch: Vec::new() }.encode_to_vec();
     Signature { key_id: enrolled("any", seed).passkey.to_string(), signature }
 }
@@ -65,7 +64,8 @@ fn passkey_envelope(seed: u8, payload_type: &str, payload: Vec<u8>, urls: &[&str
 fn passkey_approval_needs_two_consoles_and_rejection_needs_one() {
     let fixture = ApprovalFixture::with(&files(), payout(50_000_000_000));
     let check = |user, seed, verdict, reason, urls| {
-        let envelope = passkey_envelope(seed, APPROVAL_TYPE, fixture.approval(user, verdict).to_bytes_with_reason(reason), urls);
+        let envelope =
+            passkey_envelope(seed, APPROVAL_TYPE, fixture.approval(user, verdict).to_bytes_with_reason(reason), urls);
         check_approval(&fixture.bundle, &fixture.subject(), &envelope, EVENING).is_ok()
     };
     assert!(check("bob", 101, Verdict::Approve, "", &CONSOLE_URLS));
@@ -120,7 +120,9 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
         statements: Vec::new(),
     };
     let verifies = |seed, action| {
-        client.verify_intent(&passkey_envelope(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &CONSOLE_URLS[..1])).is_ok()
+        client
+            .verify_intent(&passkey_envelope(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &CONSOLE_URLS[..1]))
+            .is_ok()
     };
     assert!(verifies(102, Action::Freeze) && verifies(102, Action::VetoPolicy));
     assert!(!verifies(102, Action::Sign) && !verifies(102, Action::Unfreeze) && !verifies(101, Action::Freeze));
@@ -134,8 +136,11 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
         key: key.clone(),
         action: Action::Sign,
     };
-    let cancels =
-        |seed| client.verify_cancellation(&passkey_envelope(seed, CANCELLATION_TYPE, body.to_bytes(), &CONSOLE_URLS[..1])).is_ok();
+    let cancels = |seed| {
+        client
+            .verify_cancellation(&passkey_envelope(seed, CANCELLATION_TYPE, body.to_bytes(), &CONSOLE_URLS[..1]))
+            .is_ok()
+    };
     assert!(cancels(102) && !cancels(101));
 }
 
@@ -183,7 +188,10 @@ fn a_view_shows_its_tenants_keys_to_its_group() {
             && !views(&zoe, "acme", "hot")
     );
     assert!(
-        !bob.can_open(Screen::Rules) && !bob.can_open(Screen::Nodes) && zoe.can_open(Screen::Rules) && zoe.can_open(Screen::Nodes)
+        !bob.can_open(Screen::Rules)
+            && !bob.can_open(Screen::Nodes)
+            && zoe.can_open(Screen::Rules)
+            && zoe.can_open(Screen::Nodes)
     );
 }
 
@@ -206,7 +214,11 @@ fn granting_a_right_is_time_locked_and_revoking_is_immediate() {
     let new = enrolled("yan", 103);
     let with_yan = Edit::Enrol { entry: new.entry(), groups: ["treasury".into()].into() }.apply(files()).unwrap();
     assert_eq!(directions(&with_yan), [Permissive; 3], "the person, the group, the passkey");
-    assert!(changes(&bundle(&files()), &bundle(&with_yan)).iter().any(|change| change.description.contains(&new.fingerprint_words())));
+    assert!(
+        changes(&bundle(&files()), &bundle(&with_yan))
+            .iter()
+            .any(|change| change.description.contains(&new.fingerprint_words()))
+    );
     let without = Edit::RemovePerson { name: "yan".into() }.apply(with_yan).unwrap();
     assert_eq!(directions(&without), []);
     assert_eq!(directions(&Edit::RemovePasskey { id: "ZQ".into() }.apply(files()).unwrap()), [Restrictive]);

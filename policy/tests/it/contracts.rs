@@ -5,7 +5,8 @@ use crate::common::bundle::*;
 use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName, Reason};
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, summary, untested_thresholds,
+    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, summary,
+    untested_thresholds,
 };
 
 const CONTRACT: &str = "0x0000000000000000000000000000000000004626";
@@ -282,7 +283,10 @@ fn attribution_suffix_is_reported_and_does_not_change_the_call() {
     let facts = attributed(&call, "baseapp", call.len());
     assert_eq!(sign_as(&b, "payout-service", "reserve", &facts, EVENING), permit("keep"));
     let rendered = summary(&b, &facts);
-    assert!(rendered.ends_with("; attributed to baseapp (ERC-8021)") && rendered.contains("; assets = 1 USDC; "), "{rendered}");
+    assert!(
+        rendered.ends_with("; attributed to baseapp (ERC-8021)") && rendered.contains("; assets = 1 USDC; "),
+        "{rendered}"
+    );
     for other in [attributed(&call, "baseapp", call.len() - 1), attributed(&call, "baseapp", 500)] {
         assert_eq!(denied(sign_as(&b, "payout-service", "reserve", &other, EVENING)).reason, Reason::TxOpaque);
     }
@@ -430,7 +434,8 @@ fn abi_and_contract_errors_include_their_location() {
         (row("c", "eip155:1", "0x12", ""), "contracts.toml:4:11: `0x12` is not a valid contract"),
         (
             row("c", "eip155:1", "0x000000000022D473030F116dDEE9F6B43aC78BA3", ""),
-            "contracts.toml:4:11: `0x000000000022d473030f116ddee9f6b43ac78ba3` is not a valid contract: Permit2 cannot be given an ABI",
+            "contracts.toml:4:11: `0x000000000022d473030f116ddee9f6b43ac78ba3` is not a valid contract: Permit2 \
+             cannot be given an ABI",
         ),
         (good.replace("\"x\"", "\"y\""), "contracts.toml:5:7: there is no ABI `y`"),
         (row("c", "eip155:1", CONTRACT, "colour = 1"), "contracts.toml:6:1: unknown field"),

@@ -3,8 +3,8 @@
 use crate::common::bundle::*;
 use proptest::prelude::*;
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, CreditTransfer, Facts, MessageFacts, AllowanceCap, Movement, OpaqueFacts,
-    PaymentBlock, PaymentFacts, PaymentTerms, RawFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
+    Allowance, AllowanceCap, Amount, AssetRef, Authorization, CreditTransfer, Facts, MessageFacts, Movement,
+    OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
 use tally_domain::{
     Account, Currency, HsmKeySpec, HsmScheme, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
@@ -207,7 +207,10 @@ fn opaque_transactions_need_a_rule_of_their_own() {
     assert_eq!(sign(&b, &opaque), permit("staking"));
     assert_eq!(sign(&b, &unknown_token), permit("staking"));
     let d = denied(sign(&b, &unknown_chain));
-    assert_eq!((d.reason, near_misses(&d)), (Reason::TxOpaque, vec![("staking", r#"context.opaque.chain == "eip155:1""#)]));
+    assert_eq!(
+        (d.reason, near_misses(&d)),
+        (Reason::TxOpaque, vec![("staking", r#"context.opaque.chain == "eip155:1""#)])
+    );
     assert!(matches!(sign(&b, &payout(1)), Decision::Deny(_)));
 
     let forbidden = format!("{explicit} @id(\"never\") forbid (principal, action, resource);");
@@ -272,7 +275,10 @@ fn raw_digests_are_permitted_only_by_a_rule_for_sign_raw() {
         r#"@id("raw") permit (principal, action == Action::"sign_raw", resource) when { context.raw.bytes == 32 };"#;
     let b = bundle(&example_with("policy.cedar", &rules(raw)));
     assert_eq!(sign(&b, &facts), permit("raw"));
-    assert_eq!(near_misses(&denied(sign(&b, &Facts::Raw(RawFacts { bytes: 31 })))), [("raw", "context.raw.bytes == 32")]);
+    assert_eq!(
+        near_misses(&denied(sign(&b, &Facts::Raw(RawFacts { bytes: 31 })))),
+        [("raw", "context.raw.bytes == 32")]
+    );
 }
 
 #[test]
@@ -319,7 +325,15 @@ fn allowances() -> impl Strategy<Value = Vec<Allowance>> {
     let one = (any_movement(), any::<bool>(), any::<Option<u64>>(), any::<Option<u64>>()).prop_map(
         |(Movement { asset, amount, from, to }, unlimited, use_by, ends)| {
             let most = if unlimited { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount) };
-            Allowance { asset, cap: most, owner: from, registry: to.clone(), spender: to, submit_by: use_by, expires_at: ends }
+            Allowance {
+                asset,
+                cap: most,
+                owner: from,
+                registry: to.clone(),
+                spender: to,
+                submit_by: use_by,
+                expires_at: ends,
+            }
         },
     );
     proptest::collection::vec(one, 0..2)
@@ -376,7 +390,12 @@ fn any_facts() -> impl Strategy<Value = Facts> {
             on_behalf: None
         })),
         any::<u64>().prop_map(|bytes| Facts::Raw(RawFacts { bytes })),
-        (chain(), ".*", ".*").prop_map(|(chain, to, why)| Facts::Opaque(OpaqueFacts { chain, to, description: why, call: None })),
+        (chain(), ".*", ".*").prop_map(|(chain, to, why)| Facts::Opaque(OpaqueFacts {
+            chain,
+            to,
+            description: why,
+            call: None
+        })),
         (any::<[u8; 32]>(), ".*", ".*").prop_map(|(n, code, to)| payment(Amount(n), code, to)),
     ]
 }

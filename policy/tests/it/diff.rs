@@ -30,21 +30,32 @@ use Direction::{Permissive, Restrictive};
 fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
     let base = treasury();
     let forbid = "\n@id(\"extra\") forbid (principal, action, resource) when { context.now.weekday == 7 };\n";
-    let sparing_protection = forbid.replace("};", "} unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };");
+    let sparing_protection =
+        forbid.replace("};", "} unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };");
     let cases = [
         ("permit", with_rule(&base, PERMIT), Permissive, Restrictive),
         ("forbid", with_rule(&base, &sparing_protection), Restrictive, Permissive),
         ("forbid that also blocks freeze and veto", with_rule(&base, forbid), Permissive, Permissive),
         ("limit lower", changed("limits.toml", "2_000_000", "1_999_999.999999"), Restrictive, Permissive),
         ("count lower", changed("limits.toml", "count = 20", "count = 19"), Restrictive, Permissive),
-        ("quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "2 of treasury, 2 of risk"), Restrictive, Permissive),
+        (
+            "quorum",
+            changed("policy.cedar", "2 of treasury, 1 of risk", "2 of treasury, 2 of risk"),
+            Restrictive,
+            Permissive,
+        ),
         (
             "quorum of nobody",
             changed("policy.cedar", "@approvals(\"2 of treasury, 1 of risk\")\n", ""),
             Permissive,
             Restrictive,
         ),
-        ("another quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "3 of treasury"), Permissive, Permissive),
+        (
+            "another quorum",
+            changed("policy.cedar", "2 of treasury, 1 of risk", "3 of treasury"),
+            Permissive,
+            Permissive,
+        ),
         (
             "allow-list",
             changed("lists/vendors.txt", "# Vendors", "0x00000000000000000000000000000000000a11ce # Vendors"),
@@ -53,7 +64,7 @@ fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
         ),
         (
             "deny-list",
-            changed("lists/blocked.txt", "# Whom", "0x00000000000000000000000000000000000a11ce # Whom"),
+            changed("lists/blocked.txt", "# Addresses", "0x00000000000000000000000000000000000a11ce # Addresses"),
             Restrictive,
             Permissive,
         ),
@@ -90,7 +101,7 @@ fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
 #[test]
 fn edits_that_affect_no_decision_are_not_reported_as_changes() {
     let same = [
-        changed("policy.cedar", "// What", "// what"),
+        changed("policy.cedar", "// Requests", "// requests"),
         changed("policy.cedar", "Nobody is asked.", "None is asked."),
         changed("policy.cedar", "decimal(\"1000\")", "decimal(\"1000.0\")"),
         changed("limits.toml", "2_000_000", "2000000.0"),
@@ -122,7 +133,8 @@ fn changes_have_readable_descriptions() {
         "payouts-large: approvals change from 2 of treasury, 1 of risk to 1 of risk"
     );
     assert_eq!(describe(changed("limits.toml", "count = 20", "count = 21")), "vendor-hour: the limit is higher");
-    let edition = ": the bundle edition changes from 2 to 1, which affects how requests are decoded, charged and displayed";
+    let edition =
+        ": the bundle edition changes from 2 to 1, which affects how requests are decoded, charged and displayed";
     assert_eq!(describe(changed("bundle.toml", "edition = 2", "")), edition);
     assert_eq!(describe(changed("bundle.toml", "24h", "48h")), ": the time lock changes from 24h to 2d");
     let description = describe(changed("lists/blocked.txt", "0x00000000000000000000000000000000deadbeef", ""));
@@ -145,10 +157,18 @@ fn list_change_is_classified_by_how_rules_use_the_list() {
         (rule("permit", &format!("unless {{ {within} }}")), Permissive, Permissive),
         (rule("forbid", &format!("unless {{ {within} }}")), Permissive, Permissive),
         (rule("permit", &format!("when {{ ({within}) == true }}")), Permissive, Permissive),
-        (rule("permit", &format!("when {{ if {within} then context.now.hour > 6 else true }}")), Permissive, Permissive),
+        (
+            rule("permit", &format!("when {{ if {within} then context.now.hour > 6 else true }}")),
+            Permissive,
+            Permissive,
+        ),
         // The condition can overflow, and an error denies. Removing the entry would skip the overflow, so that is
         // permissive too.
-        (rule("permit", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")), Permissive, Permissive),
+        (
+            rule("permit", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")),
+            Permissive,
+            Permissive,
+        ),
         (
             rule("forbid", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")),
             Restrictive,

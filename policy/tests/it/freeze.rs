@@ -4,7 +4,7 @@ mod retirement;
 
 use crate::common::bundle::*;
 use tally_domain::{ClientId, KeyName, Scope};
-use tally_policy::{Decision, DecisionRequest, PolicyAction, charges, approval_text};
+use tally_policy::{Decision, DecisionRequest, PolicyAction, approval_text, charges};
 
 const POLICY: &str = r#"
 @id("stop-hot")
@@ -34,7 +34,10 @@ fn earlier_decisions_do_not_affect_later_decisions() {
     for client in ["payout-service", "operator", "payout-service"] {
         for action in scopes.iter().flat_map(|scope| [PolicyAction::Freeze(scope), PolicyAction::Unfreeze(scope)]) {
             for key in ["hot", "cold"] {
-                assert_eq!(decide_action(&used, client, key, action, EVENING), decide_with(POLICY, client, action, key));
+                assert_eq!(
+                    decide_action(&used, client, key, action, EVENING),
+                    decide_with(POLICY, client, action, key)
+                );
             }
         }
     }

@@ -4,12 +4,12 @@ mod validation;
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_domain::reservation::BUCKETS_MAX;
 use tally_domain::facts::{
     Amount, AssetRef, CreditTransfer, Facts, MessageFacts, Movement, OpaqueFacts, PaymentBlock, PaymentFacts,
     PaymentTerms, RawFacts,
 };
-use tally_domain::{Account, Charge, ClientId, Currency, KeyName, LimitId, BucketId, Reason};
+use tally_domain::reservation::BUCKETS_MAX;
+use tally_domain::{Account, BucketId, Charge, ClientId, Currency, KeyName, LimitId, Reason};
 use tally_policy::{DecisionRequest, OverLimit, PolicyAction, charges};
 
 fn limits(text: &str) -> Files {
@@ -107,8 +107,12 @@ fn request_above_the_limit_is_denied_immediately() {
 /// Content that moves an unknown amount counts as unlimited.
 #[test]
 fn unknown_amount_counts_as_unlimited() {
-    let opaque =
-        Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: STRANGER.into(), description: "a call".into(), call: None });
+    let opaque = Facts::Opaque(OpaqueFacts {
+        chain: "eip155:1".into(),
+        to: STRANGER.into(),
+        description: "a call".into(),
+        call: None,
+    });
     let token = Movement {
         asset: AssetRef::Contract(STRANGER.into()),
         amount: amount(0),
@@ -278,7 +282,10 @@ fn limits_are_parsed_strictly() {
             limit("count = 1\naction = \"create_key\""),
             "limits.toml:5:10: `create_key` is not a valid action for a limit",
         ),
-        (limit("count = 1\nkey = \"hot\"\ndomain = \"shop\""), "limits.toml:6:10: a limit cannot name both a `key` and a `domain`"),
+        (
+            limit("count = 1\nkey = \"hot\"\ndomain = \"shop\""),
+            "limits.toml:6:10: a limit cannot name both a `key` and a `domain`",
+        ),
         (limit("count = 1\ndomain = \"a b\""), "limits.toml:5:10: `a b` is not a valid token domain name"),
         (
             limit("count = 1\naction = \"delete_token\""),
@@ -293,10 +300,7 @@ fn limits_are_parsed_strictly() {
             "limits.toml:3:7: `59s` is not a valid limit window: a whole number and a unit",
         ),
         (limit("count = 1").replace("24h", "0m"), "limits.toml:3:7: `0m` is not a valid limit window"),
-        (
-            limit("count = 1").replace("24h", "367d"),
-            "limits.toml:3:7: `367d` is not a valid limit window: 1m to 366d",
-        ),
+        (limit("count = 1").replace("24h", "367d"), "limits.toml:3:7: `367d` is not a valid limit window: 1m to 366d"),
         (limit("count = 1").replace("\"l\"", "\"a b\""), "limits.toml:2:6: `a b` is not a valid limit id"),
         (
             (0..101).map(|i| limit("count = 1").replace("\"l\"", &format!("\"l{i}\""))).collect(),

@@ -130,11 +130,7 @@ fn rule_constructs_that_would_be_ignored_are_rejected() {
     let later = "there is no approver group `treasury`";
     refused(format!("\n  @id(\"a\")\n @approvals(\"2 of treasury\") permit {scope}"), "@approvals", later);
     let more = r#"@id("a") @approvals("1 of treasury") permit (principal, action in [Action::"sign", Action::"freeze"], resource);"#;
-    refused(
-        more.into(),
-        "@approvals",
-        "the rule has @approvals but names action `freeze`",
-    );
+    refused(more.into(), "@approvals", "the rule has @approvals but names action `freeze`");
     refused(format!("@id(\"a\") @advice(\"x\") permit {scope}"), "@advice", "unknown annotation `@advice`");
     refused(format!("@id(\"a\") permit {scope}\nforbid {scope}"), "forbid", "the rule has no @id");
     let twice = format!("@id(\"a\") permit {scope}\n@id ( \"a\") forbid {scope}");
@@ -243,7 +239,8 @@ fn assets_must_be_unambiguous() {
 fn roster_rejects_duplicate_keys_certificates_and_names() {
     let files = example();
     let roster = std::str::from_utf8(&files["roster.toml"]).unwrap();
-    let refused = |from: &str, to: &str| load_error(&example_with("roster.toml", &roster.replacen(from, to, 1))).to_string();
+    let refused =
+        |from: &str, to: &str| load_error(&example_with("roster.toml", &roster.replacen(from, to, 1))).to_string();
     let line = |start: &str| roster.lines().find(|l| l.starts_with(start)).unwrap().to_owned();
     let first_identity = line("identity");
     let second_identity = "identity = \"p256:036b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296\"";
@@ -308,7 +305,8 @@ fn versions_and_lists_are_parsed_strictly() {
     // Older nodes do not know the `edition` setting, so edition 1 is expressed by omitting it.
     assert_eq!(bundle(&example_with("bundle.toml", "version = 1")).edition(), Edition::One);
     assert_eq!(bundle(&example_with("bundle.toml", "version = 1\nedition = 2")).edition(), Edition::Two);
-    let later = format!("edition {}, but this program supports up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
+    let later =
+        format!("edition {}, but this program supports up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
     for (edition, part) in [(0, "from 2"), (1, "omit this setting"), (Edition::NEWEST.number() + 1, &*later)] {
         let e = load_error(&example_with("bundle.toml", &format!("version = 1\nedition = {edition}"))).to_string();
         assert!(e.starts_with("bundle.toml:2:11: ") && e.contains(part), "{e}");

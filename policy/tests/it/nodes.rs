@@ -4,7 +4,8 @@ use crate::common::bundle::{bundle, example, example_with};
 use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::quorum::{
-    BadRosterChange, BadNodeAssignment, RosterChange, NodeAssignment, Tolerance, consents, required_consenters, check_successor, survives_a_loss, sync_sources,
+    BadNodeAssignment, BadRosterChange, NodeAssignment, RosterChange, Tolerance, check_successor, consents,
+    required_consenters, survives_a_loss, sync_sources,
 };
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_policy::{BundleVerifyError, node_change, read_roster, with_nodes, with_nodes_and_voting};
@@ -42,14 +43,18 @@ fn follows(before: &str, after: &str) -> Result<RosterChange, BadRosterChange> {
 #[test]
 fn roster_change_must_retain_enough_nodes_and_not_reuse_removed_names_or_keys() {
     let last = |steps: &[&[u8]]| {
-        let before = steps[1..steps.len() - 1].iter().fold(initial_roster(steps[0]), |text, ids| next_roster(&text, ids));
+        let before =
+            steps[1..steps.len() - 1].iter().fold(initial_roster(steps[0]), |text, ids| next_roster(&text, ids));
         follows(&before, &next_roster(&before, steps[steps.len() - 1])).err()
     };
     assert_eq!(last(&[&[1, 2, 3], &[1, 2, 13], &[1, 12, 13]]), None);
     assert_eq!(last(&[&[1, 2, 3], &[1, 2], &[1, 2, 4]]), None);
     assert_eq!(last(&[&[1, 2, 3, 4, 5], &[1, 2, 13, 14, 5]]), None);
     assert_eq!(last(&[&[1, 2, 3], &[1, 12, 13]]), Some(BadRosterChange::TooFewStay { stay: 1, needed: 2 }));
-    assert_eq!(last(&[&[1, 2, 3, 4], &[1, 2, 3], &[1, 2, 13]]), Some(BadRosterChange::TooFewStay { stay: 2, needed: 3 }));
+    assert_eq!(
+        last(&[&[1, 2, 3, 4], &[1, 2, 3], &[1, 2, 13]]),
+        Some(BadRosterChange::TooFewStay { stay: 2, needed: 3 })
+    );
     assert!(!survives_a_loss(&read_roster(&next_roster(&initial_roster(&[1, 2, 3, 4]), &[1, 2, 3])).unwrap()));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2], &[1, 2, 13]]), Some(BadRosterChange::NameReused(name(3))));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2, 13], &[1, 2, 3]]), Some(BadRosterChange::KeyReused(name(3))));
@@ -65,11 +70,16 @@ fn roster_change_must_retain_enough_nodes_and_not_reuse_removed_names_or_keys() 
 
 #[test]
 fn new_machine_finds_its_sync_sources_in_any_later_roster() {
-    let sync_quorum =
-        |text: &str, seat| sync_sources(&read_roster(text).unwrap(), &name(seat)).map(|q| (q.voters().len(), q.votes()));
+    let sync_quorum = |text: &str, seat| {
+        sync_sources(&read_roster(text).unwrap(), &name(seat)).map(|q| (q.voters().len(), q.votes()))
+    };
     let second = next_roster(&initial_roster(&[1, 2, 3]), &[1, 2, 13]);
     assert_eq!((sync_quorum(&second, 1), sync_quorum(&second, 3)), (None, Some((2, 2))));
-    assert_eq!(sync_quorum(&next_roster(&second, &[1, 12, 13]), 3), Some((1, 2)), "losing a sync source does not lower the quorum");
+    assert_eq!(
+        sync_quorum(&next_roster(&second, &[1, 12, 13]), 3),
+        Some((1, 2)),
+        "losing a sync source does not lower the quorum"
+    );
     assert_eq!(sync_quorum(&next_roster(&second, &[11, 12, 23]), 3), None, "a rebuilt cluster");
 }
 
@@ -94,8 +104,9 @@ fn new_keys_and_tolerances_need_operator_consent_and_exclude_unrelated_changes()
     let both = with_nodes(&first, &nodes, &[]).unwrap();
     assert_eq!((required_consents(&first, &both), required_consents(&both, &first)), (vec![seat(3, 13)], vec![]));
 
-    let needed =
-        |before: &str, after: &str| required_consenters(&read_roster(before).unwrap(), &read_roster(after).unwrap()).votes();
+    let needed = |before: &str, after: &str| {
+        required_consenters(&read_roster(before).unwrap(), &read_roster(after).unwrap()).votes()
+    };
     let four = initial_roster(&[1, 2, 3, 4]);
     assert_eq!(
         [needed(&first, &both), needed(&both, &first), needed(&four, &next_roster(&four, &[1, 2, 3, 4, 5]))],

@@ -152,7 +152,8 @@ fn only_rules_for_payments_permit_payments() {
     let payments = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);"#;
     let b = bundle(&files(payments));
     assert_eq!(pay(&b, payment()), permit("all"));
-    let opaque = Facts::Opaque(OpaqueFacts { chain: String::new(), to: String::new(), description: String::new(), call: None });
+    let opaque =
+        Facts::Opaque(OpaqueFacts { chain: String::new(), to: String::new(), description: String::new(), call: None });
     for facts in [payout(1), opaque] {
         assert!(matches!(sign(&b, &facts), Decision::Deny(_)), "{facts:?}");
     }
@@ -324,7 +325,10 @@ fn rules_must_use_the_canonical_account_identifier() {
     let rule = r#"@id("r") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor == Account::"other:DEBLZ:37040044/532013000" };"#;
     let e = load_error(&edition_two(files(rule))).to_string();
-    assert!(e.starts_with("policy.cedar:2:") && e.contains("is normalized to `DE89370400440532013000` in every request"), "{e}");
+    assert!(
+        e.starts_with("policy.cedar:2:") && e.contains("is normalized to `DE89370400440532013000` in every request"),
+        "{e}"
+    );
     // Edition 1 still loads it. Nodes of the first release compare accounts as written, and have such bundles on disk.
     bundle(&files(rule));
 }
@@ -424,7 +428,11 @@ fn british_vendor_matches_by_iban_or_by_sort_code_and_account_number() {
         let b = bundle(&files);
         let by_iban = payment_file(&bic("NWBKGB2L"), &format!("<IBAN>{UNKNOWN}</IBAN>"));
         assert_eq!(pay(&b, by_iban), permit("vendors"), "{list}");
-        assert_eq!(pay(&b, payment_file(&clearing("GBDSC", "60-16-13"), &number("31926819"))), permit("vendors"), "{list}");
+        assert_eq!(
+            pay(&b, payment_file(&clearing("GBDSC", "60-16-13"), &number("31926819"))),
+            permit("vendors"),
+            "{list}"
+        );
         let other = payment_file(&clearing("GBDSC", "60-16-13"), &number("31926818"));
         assert!(matches!(pay(&b, other), Decision::Deny(_)));
     }

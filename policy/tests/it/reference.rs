@@ -1,7 +1,8 @@
 //! Compares whole decisions with a reference evaluator that shares no code with the real one. It walks each rule as a
 //! tree, scales amounts by division, tries every assignment of approvers to groups, and sums limit charges.
 //!
-//! `POLICY_CASES=1000000 cargo test -p tally-policy --test it reference::` for a longer run; `POLICY_SEED` repeats one bundle.
+//! `POLICY_CASES=1000000 cargo test -p tally-policy --test it reference::` for a longer run; `POLICY_SEED` repeats one
+//! bundle.
 
 mod evaluate;
 mod generate;
@@ -12,7 +13,7 @@ use generate::SplitMix;
 use model::{Request, World};
 use std::collections::BTreeMap;
 use tally_domain::facts::{Amount, AssetRef, Facts, MessageFacts, Movement, OpaqueFacts, TransactionFacts};
-use tally_domain::{ClientId, KeyName, BucketId, ApproverName, Reason, UnixMillis};
+use tally_domain::{ApproverName, BucketId, ClientId, KeyName, Reason, UnixMillis};
 use tally_policy::{Approvals, Bundle, Decision, DecisionRequest, PolicyAction, charges, decide_approved};
 
 /// Requests per bundle. Loading a bundle costs as much as hundreds of decisions.
@@ -101,7 +102,9 @@ fn actual_verdict(bundle: &Bundle, input: &Request) -> Verdict {
 
 fn facts(input: &Request) -> Facts {
     match &input.content {
-        model::Content::Message { bytes } => Facts::Message(MessageFacts { bytes: *bytes, text: true, on_behalf: None }),
+        model::Content::Message { bytes } => {
+            Facts::Message(MessageFacts { bytes: *bytes, text: true, on_behalf: None })
+        }
         model::Content::Opaque { to } => {
             let to = model::ADDRESSES[*to].to_owned();
             Facts::Opaque(OpaqueFacts { chain: model::CHAIN.into(), to, description: "why".into(), call: None })

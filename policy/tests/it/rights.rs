@@ -6,10 +6,10 @@ use crate::common::treasury::{change, changed, key, treasury};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use tally_domain::{ClientId, KeyName, ApproverName, Scope, UnixMillis};
+use tally_domain::{ApproverName, ClientId, KeyName, Scope, UnixMillis};
 use tally_policy::{
-    Approvals, Bundle, Change, Decision, DecisionRequest, PolicyAction, changes, decide_approved, revokes_only_from,
-    was_restrictive_in_0_1, is_restrictive,
+    Approvals, Bundle, Change, Decision, DecisionRequest, PolicyAction, changes, decide_approved, is_restrictive,
+    revokes_only_from, was_restrictive_in_0_1,
 };
 
 const CLIENTS: [&str; 3] = ["payer", "guard", "helper"];
@@ -89,7 +89,8 @@ impl World {
             "when { context.now.hour + 9223372036854775800 > 0 && principal in Group::\"payouts\" }",
         ]);
         let effect = if permits { "permit" } else { "forbid" };
-        self.rules.push((self.next_rule, format!("{approvals}{effect} ({principal}, {action}, resource) {condition};")));
+        self.rules
+            .push((self.next_rule, format!("{approvals}{effect} ({principal}, {action}, resource) {condition};")));
         self.next_rule += 1;
     }
 
@@ -176,7 +177,8 @@ fn permitted(bundle: &Bundle) -> BTreeSet<(String, bool)> {
         {
             let approvals = Approvals::assumed(approvers(approved), BTreeSet::new());
             for (what, action, protects) in actions {
-                let request = DecisionRequest { client, key: &hot, action, attestations: tally_policy::Attestations::None };
+                let request =
+                    DecisionRequest { client, key: &hot, action, attestations: tally_policy::Attestations::None };
                 let decision = decide_approved(bundle, &request, &approvals, UnixMillis(hour * 3_600_000));
                 if matches!(decision, Decision::Permit { .. }) {
                     all.insert((format!("{client} {what} at {hour} by {approved:?}"), protects));
@@ -209,7 +211,9 @@ fn restrictive_change_permits_nothing_new_and_removes_no_protective_right() {
             }
             world.change(&rng);
         }
-        for ((old_permitted, old, before), (new_permitted, new, after)) in family.iter().flat_map(|a| family.iter().map(move |b| (a, b))) {
+        for ((old_permitted, old, before), (new_permitted, new, after)) in
+            family.iter().flat_map(|a| family.iter().map(move |b| (a, b)))
+        {
             let changes = changes(old, new);
             if changes.is_empty() || !is_restrictive(&changes) {
                 revoking += usize::from(changes.iter().any(Change::only_revokes_protection));
@@ -218,7 +222,10 @@ fn restrictive_change_permits_nothing_new_and_removes_no_protective_right() {
             let more: Vec<_> = new_permitted.difference(old_permitted).collect();
             assert!(more.is_empty(), "seed {seed}, newly permitted: {more:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
             let revoked: Vec<_> = old_permitted.difference(new_permitted).filter(|(_, protects)| *protects).collect();
-            assert!(revoked.is_empty(), "seed {seed}, revoked without a time lock: {revoked:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
+            assert!(
+                revoked.is_empty(),
+                "seed {seed}, revoked without a time lock: {revoked:?}\n{changes:#?}\n{before:#?}\n{after:#?}"
+            );
             restrictive += 1;
             less += usize::from(new_permitted.len() < old_permitted.len());
         }
@@ -277,7 +284,10 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
 
     let spki = "4".repeat(64);
     let second = changed("roster.toml", &format!("[\"{spki}\"]"), &format!("[\"{spki}\", \"{}\"]", "6".repeat(64)));
-    assert_eq!(classified(&second, &base), (vec![format!("payout-service: TLS key {} is removed", "6".repeat(64))], vec![]));
+    assert_eq!(
+        classified(&second, &base),
+        (vec![format!("payout-service: TLS key {} is removed", "6".repeat(64))], vec![])
+    );
     assert_eq!(classified(&base, &second).0, [""; 0]);
 
     let keys = |file, from: &str, to: &str| classified(&base, &changed(file, from, to));
@@ -290,7 +300,10 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
     // Replacing a key is also a permissive change.
     let (restrictive, permissive) =
         keys("groups.toml", "91a28a0b74381593a4d9469579208926afc8ad82c8839b7644359b9eba9a4b3a", &public(77));
-    assert!(restrictive[0].ends_with("is removed") && permissive[0].ends_with("is added"), "{restrictive:?} {permissive:?}");
+    assert!(
+        restrictive[0].ends_with("is removed") && permissive[0].ends_with("is added"),
+        "{restrictive:?} {permissive:?}"
+    );
 }
 
 /// The hex digits of a public key that nobody has yet.
@@ -323,7 +336,10 @@ fn leaving_a_group_that_a_forbid_names_is_permissive() {
     assert_eq!(classified(&bound, &free), (vec![], vec!["payout-service: the client leaves group held".into()]));
     // Auditors' access to the logs does not come from a rule, but granting it is still never immediate.
     let auditor = changed("roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"auditors\"]");
-    assert_eq!(classified(&auditor, &treasury()), (vec!["payout-service: the client leaves group auditors".into()], vec![]));
+    assert_eq!(
+        classified(&auditor, &treasury()),
+        (vec!["payout-service: the client leaves group auditors".into()], vec![])
+    );
     assert_eq!(classified(&treasury(), &auditor).0, [""; 0]);
 }
 
@@ -343,7 +359,8 @@ fn removing_freeze_or_veto_rights_is_never_immediate() {
         ),
         rule("forbid (principal == Client::\"operator\", action, resource);"),
         rule(
-            "forbid (principal, action in [Action::\"freeze\", Action::\"create_key\"], resource) when { context.now.hour == 3 };",
+            "forbid (principal, action in [Action::\"freeze\", Action::\"create_key\"], resource) when { \
+             context.now.hour == 3 };",
         ),
         left.clone(),
         changed("roster.toml", &format!("[\"{}\"]", "5".repeat(64)), "[]"),
@@ -357,7 +374,9 @@ fn removing_freeze_or_veto_rights_is_never_immediate() {
         assert!(!revokes_only_from(&all, &ClientId::parse("payout-service").unwrap()), "{n}");
     }
     // Nodes of release 0.1 do not check for protective rights, so their logs call a new forbid restrictive.
-    assert!(was_restrictive_in_0_1(&between(&base, &revocations[1])) && !was_restrictive_in_0_1(&between(&base, &left)));
+    assert!(
+        was_restrictive_in_0_1(&between(&base, &revocations[1])) && !was_restrictive_in_0_1(&between(&base, &left))
+    );
     // If the client's keys are stolen, all its other rights can be removed immediately.
     let stop = "forbid (principal == Client::\"operator\", action, resource)\nunless { action in [Action::\"freeze\", Action::\"veto_policy\"] };";
     assert!(is_restrictive(&between(&base, &rule(stop))));

@@ -6,7 +6,8 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::source::Attestation;
 use tally_domain::*;
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, PolicyAction, UnjustifiedPermit, InvalidAttestation, changes, decide,
+    Bundle, Case, Decision, DecisionRequest, Direction, InvalidAttestation, PolicyAction, UnjustifiedPermit, changes,
+    decide,
 };
 
 const SIGN: &str = r#"(principal, action == Action::"sign", resource)"#;
@@ -216,7 +217,8 @@ fn cases_can_simulate_risk_providers() {
         + &case("none", "expect = \"deny\"\nreason = \"STATEMENT_MISSING\"");
     files.insert("tests/risk.case.toml".into(), cases.into());
     let bundle = bundle(&files);
-    let wrong: Vec<_> = Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).mismatch).collect();
+    let wrong: Vec<_> =
+        Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).mismatch).collect();
     assert_eq!(wrong, [None, None]);
     let beyond = case("beyond", "statements = { risk = { score = 710, verdict = \"low\" } }\nexpect = \"deny\"");
     files.insert("tests/risk.case.toml".into(), beyond.into());

@@ -2,9 +2,11 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::change;
-use tally_domain::facts::{AssetRef, DurableNonce, Facts, SelfPayment, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::facts::{AssetRef, DurableNonce, Facts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms};
 use tally_domain::{ClientId, DerivationPath, KeyName, Network, Reason};
-use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id, summary};
+use tally_policy::{
+    Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id, summary,
+};
 
 const PAPER: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
 const FREIGHT: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
@@ -40,7 +42,11 @@ fn btc(amount: u64, fee: u64) -> SpendFacts {
     SpendFacts {
         network: Network::Bitcoin,
         payouts: vec![payout(AssetRef::Native, amount, PAPER)],
-        retained: vec![SelfPayment { asset: AssetRef::Native, amount: 1, path: DerivationPath::parse("m/1/3").unwrap() }],
+        retained: vec![SelfPayment {
+            asset: AssetRef::Native,
+            amount: 1,
+            path: DerivationPath::parse("m/1/3").unwrap(),
+        }],
         fee,
         fee_rate: 10,
         memos: Vec::new(),
@@ -185,8 +191,9 @@ fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
     assert_eq!(
         render(SpendFacts { memos: vec!["a; b".into()], ..btc(546, 2_091) }),
         format!(
-            "1 payment on bitcoin; 0.00002637 BTC leave in all, from 2 coins; fee 0.00002091 BTC, 10 sat/vB; 0.00000546 BTC to \
-             {PAPER}, which the policy calls Paper vendor; 0.00000001 BTC stay with the key, at m/1/3; memo: a\u{fffd} b"
+            "1 payment on bitcoin; 0.00002637 BTC leave in all, from 2 coins; fee 0.00002091 BTC, 10 sat/vB; \
+             0.00000546 BTC to {PAPER}, which the policy calls Paper vendor; 0.00000001 BTC stay with the key, at \
+             m/1/3; memo: a\u{fffd} b"
         )
     );
     let nonce = Some(DurableNonce { account: OTHER.into(), authority: None });

@@ -6,7 +6,7 @@ use tally_domain::facts::{Facts, MessageFacts};
 use tally_domain::intent::Action;
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{ClientId, KeyName};
-use tally_policy::{Bundle, Decision, DecisionRequest, PolicyAction, charges, buckets, approval_text};
+use tally_policy::{Bundle, Decision, DecisionRequest, PolicyAction, approval_text, buckets, charges};
 
 const POLICY: &str = r#"
 @id("keep-cards")
@@ -111,7 +111,8 @@ fn charged(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
     files.insert("limits.toml".into(), limit.into_bytes());
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
     let bundle = bundle(&files);
-    let request = DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None };
+    let request =
+        DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None };
     charges(&bundle, &request).unwrap().into_iter().map(|charge| charge.amount).collect()
 }
 

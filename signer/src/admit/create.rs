@@ -16,9 +16,9 @@ impl Operation for KeySpec {
     }
 }
 
-/// Decides whether this node takes part in creating a key. `name_conflict` is the error to return if the name is in use. It is
-/// returned only after the policy has permitted the creation. All tenants share one namespace, and only a client that
-/// may create keys learns that another tenant uses the name.
+/// Decides whether this node takes part in creating a key. `name_conflict` is the error to return if the name is in
+/// use. It is returned only after the policy has permitted the creation. All tenants share one namespace, and only a
+/// client that may create keys learns that another tenant uses the name.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -35,7 +35,10 @@ pub fn admit_create(
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
     let spec = KeySpec::from_bytes(intent.order(Action::CreateKey)?).map_err(|_| {
-        Refusal::new(Reason::ParameterRange).with("detail", "the scheme, purpose or threshold is invalid; the threshold must satisfy 2 <= t <= n <= 16, 2t > n")
+        Refusal::new(Reason::ParameterRange).with(
+            "detail",
+            "the scheme, purpose or threshold is invalid; the threshold must satisfy 2 <= t <= n <= 16, 2t > n",
+        )
     })?;
     if spec.purpose != intent.purpose {
         return Err(Reason::KeyPurpose.into());

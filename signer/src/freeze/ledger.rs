@@ -101,7 +101,8 @@ impl Freezes {
         if self.in_force().filter(same).count() < IN_FORCE_MAX {
             return Ok(());
         }
-        let detail = format!("{by} already has {IN_FORCE_MAX} active freezes; freeze the whole cluster, or use another node");
+        let detail =
+            format!("{by} already has {IN_FORCE_MAX} active freezes; freeze the whole cluster, or use another node");
         Err(Refusal::new(Reason::Overloaded).with("detail", detail))
     }
 

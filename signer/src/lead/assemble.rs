@@ -4,17 +4,17 @@ use super::LeaderHost;
 use super::attempt::AttemptError;
 use crate::admit::Permit;
 use crate::checks;
-use crate::reservations::BudgetSearch;
 use crate::host::SessionKey;
-use crate::member::{ProposedPresignature, Proposal, ProposalResponse};
+use crate::member::{Proposal, ProposalResponse, ProposedPresignature};
 use crate::presign::{self, PoolScope};
+use crate::reservations::BudgetSearch;
 use crate::session::{Members, SessionError};
 use rand_core::Rng as _;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::Cause;
-use tally_domain::{Attempt, Reservations, NodeName, Reason, Refusal, SignerSet};
+use tally_domain::{Attempt, NodeName, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
 
 /// Peers to leave out, or to ask last, for the rest of this call.
@@ -49,7 +49,8 @@ impl Exclusions {
     }
 }
 
-/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and new machines come last.
+/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and new machines
+/// come last.
 fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusions, needed: usize) -> Vec<NodeName> {
     let mut peers = host.peers();
     peers.retain(|p| {
@@ -108,7 +109,10 @@ pub(super) async fn assemble<H: LeaderHost>(
         if peers.len() < needed {
             let refusal = peer_error.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
                 let too_few = Cause::TooFew { needed: needed + 1, available: peers.len() + 1 };
-                let own = record.participants.iter().find_map(|p| detail_of(&checks::check_not_blocked(host, record, p).err()?));
+                let own = record
+                    .participants
+                    .iter()
+                    .find_map(|p| detail_of(&checks::check_not_blocked(host, record, p).err()?));
                 let refusal = Refusal::new(Reason::Signers).with_cause(too_few);
                 own.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
             });
@@ -124,7 +128,9 @@ pub(super) async fn assemble<H: LeaderHost>(
             signers: signers.to_bytes(),
             reservations: reservations.map(Reservations::to_bytes).unwrap_or_default(),
             abandonments: attempt.abandonments.to_vec(),
-            pooled: presigned.as_ref().map(|presigned| ProposedPresignature { presignature: presigned.binding(), offer: None }),
+            pooled: presigned
+                .as_ref()
+                .map(|presigned| ProposedPresignature { presignature: presigned.binding(), offer: None }),
         };
         let responses = host.propose(&peers, permit, &proposal).await;
         if responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {

@@ -1,6 +1,6 @@
 //! One signing attempt, from reserving limit budget to the session's result.
 
-use super::assemble::{AssembledSigners, Exclusions, AttemptParams, assemble};
+use super::assemble::{AssembledSigners, AttemptParams, Exclusions, assemble};
 use super::{LeaderHost, voters};
 use crate::admit::Permit;
 use crate::checks;

@@ -1,6 +1,6 @@
 //! Runs attempts in sequence until there is a result, a refusal, or no further signer set to try.
 
-use super::assemble::{Exclusions, AttemptParams};
+use super::assemble::{AttemptParams, Exclusions};
 use super::attempt::{AttemptError, attempt_once};
 use super::direct::{self, DirectAttempt};
 use super::epochs::in_any_epoch;
@@ -8,10 +8,10 @@ use super::recover::{self, RecoveryState};
 use super::voters;
 use super::{Audience, LeaderHost};
 use crate::admit::Permit;
-use crate::reservations::{BudgetSearch, buckets};
 use crate::direct::concerns_only_signers;
-use crate::member::{check_still_active, check_inherited_attempts};
+use crate::member::{check_inherited_attempts, check_still_active};
 use crate::recovery::RecoveryAction;
+use crate::reservations::{BudgetSearch, buckets};
 use crate::result;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -54,7 +54,9 @@ struct Attempts<'a, H> {
 
 /// Whether nothing at this node shows an earlier attempt.
 pub(super) fn is_new(host: &impl LeaderHost, intent: &Intent) -> Result<bool, Refusal> {
-    Ok(host.attempts(intent)?.is_empty() && host.former_holders(intent)?.is_empty() && host.inherited(intent)?.is_none())
+    Ok(host.attempts(intent)?.is_empty()
+        && host.former_holders(intent)?.is_empty()
+        && host.inherited(intent)?.is_none())
 }
 
 /// Tries to get the request's result.
@@ -66,7 +68,8 @@ pub(super) async fn run(
     direct_attempt: Option<DirectAttempt>,
 ) -> Result<Vec<u8>, Refusal> {
     let (exclusions, uncombinable) = Default::default();
-    let mut attempts = Attempts { host, permit, origin, budget_search, exclusions, uncombinable, last_failure: None, tried: 0 };
+    let mut attempts =
+        Attempts { host, permit, origin, budget_search, exclusions, uncombinable, last_failure: None, tried: 0 };
     let mut state = match direct_attempt {
         Some(direct_attempt) => State::Direct(Box::new(direct_attempt)),
         None if is_new(host, permit.subject().intent())? => State::First,
@@ -139,7 +142,9 @@ impl<H: LeaderHost> Attempts<'_, H> {
         let (host, subject) = (self.host, self.permit.subject());
         match recover::choose_next_step(host, subject, &self.uncombinable).await? {
             RecoveryState::Completed(bytes) => recover::adopt(host, subject, bytes).await.map(State::Done),
-            RecoveryState::Next(RecoveryAction::Start { attempt, abandonments }) => Ok(State::Retry { attempt, abandonments }),
+            RecoveryState::Next(RecoveryAction::Start { attempt, abandonments }) => {
+                Ok(State::Retry { attempt, abandonments })
+            }
             RecoveryState::Next(RecoveryAction::InDoubt { attempt, missing }) => Err(in_doubt(attempt, &missing)),
             RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
                 match in_any_epoch(host, subject, |subject| {
@@ -163,7 +168,8 @@ impl<H: LeaderHost> Attempts<'_, H> {
         self.tried += 1;
         let params = AttemptParams { attempt, abandonments };
         let result =
-            attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search).await?;
+            attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search)
+                .await?;
         let bytes = result.encode_to_vec();
         let audience = if concerns_only_signers(self.permit) { Audience::Signers } else { Audience::All };
         self.host.announce(audience, self.permit.subject(), &bytes);
@@ -257,7 +263,10 @@ mod tests {
             refusal.metadata.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()
         };
         assert_eq!(metadata(Reason::Contention.into()), ["earlier=CONTENTION"]);
-        assert_eq!(metadata(Refusal::new(Reason::Signers).with("node", "node-2")), ["earlier=SIGNERS", "missing=node-2"]);
+        assert_eq!(
+            metadata(Refusal::new(Reason::Signers).with("node", "node-2")),
+            ["earlier=SIGNERS", "missing=node-2"]
+        );
         let violation = Refusal::new(Reason::ProtocolViolation).with("node", "node-3");
         assert_eq!(metadata(violation), ["culprit=node-3", "earlier=PROTOCOL_VIOLATION"]);
     }

@@ -3,11 +3,11 @@
 use super::attempt::AttemptError;
 use super::{LeaderHost, signer_set};
 use crate::admit::Permit;
-use crate::reservations::attach_reservations;
-use crate::direct::{Reply, STAGE, DirectVote, record_failure, concat_batches};
+use crate::direct::{DirectVote, Reply, STAGE, concat_batches, record_failure};
 use crate::freeze::unless_frozen;
-use crate::member::{ProposedPresignature, Proposal, ProposalResponse};
+use crate::member::{Proposal, ProposalResponse, ProposedPresignature};
 use crate::presign::{self, PoolScope};
+use crate::reservations::attach_reservations;
 use crate::result::{self, SignResult};
 use crate::session::{FailedSession, SessionError};
 use crate::sign_session::{SignInputs, failure};
@@ -89,7 +89,12 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
 }
 
 /// Returns the result, and the write batch that releases this node's partial and records the result.
-fn combine(start: &SignInputs, voted: DirectVote, reply: Reply, now: UnixMillis) -> Result<(SignResult, WriteBatch), SessionError> {
+fn combine(
+    start: &SignInputs,
+    voted: DirectVote,
+    reply: Reply,
+    now: UnixMillis,
+) -> Result<(SignResult, WriteBatch), SessionError> {
     let (permit, boot) = (start.reserved.permit(), &start.boot);
     let (party, _) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
     let unreleased = voted.partial(start, reply.offer, now)?;

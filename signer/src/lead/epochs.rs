@@ -7,7 +7,8 @@ use tally_domain::key::KeyRecord;
 use tally_domain::key::change::join_names;
 use tally_domain::{NodeName, Reason, Refusal};
 
-/// Reads a result or partial signatures under the active record, or else under the earlier one that they were made with.
+/// Reads a result or partial signatures under the active record, or else under the earlier one that they were made
+/// with.
 pub(super) fn in_any_epoch<T>(
     host: &impl LeaderHost,
     subject: &SignRequest,

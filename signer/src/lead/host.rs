@@ -1,9 +1,9 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
-use crate::admit::{VerifiedIntent, Permit, SignRequest};
-use crate::reservations::BudgetSearch;
+use crate::admit::{Permit, SignRequest, VerifiedIntent};
 use crate::host::{Host, SessionKey};
 use crate::member::{Proposal, ProposalResponse, Reports};
+use crate::reservations::BudgetSearch;
 use crate::result::SignResult;
 use crate::session::FailedSession;
 use crate::sign_session::SignInputs;
@@ -45,7 +45,13 @@ pub trait LeaderHost: Host {
     /// Registers the request ID and logs the intent, without a decision.
     async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal>;
     /// As [`Host::log_refusal`], with the usage of the limits.
-    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, search: &BudgetSearch, refusal: Refusal) -> Refusal;
+    async fn log_budget_exhausted(
+        &self,
+        permit: &Permit,
+        origin: &Origin,
+        search: &BudgetSearch,
+        refusal: Refusal,
+    ) -> Refusal;
     /// Logs the permit again, if the last entry about the request says that a limit was exhausted.
     async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
 

@@ -2,7 +2,7 @@
 
 use super::epochs::{check_former_holders, in_any_epoch};
 use super::{Audience, LeaderHost};
-use crate::admit::{self, VerifiedIntent, SignRequest};
+use crate::admit::{self, SignRequest, VerifiedIntent};
 use crate::freeze::unless_frozen;
 use crate::member::own_reports;
 use crate::recovery::{AttemptOutcome, AttemptReport, RecoveryAction, next_action};
@@ -22,15 +22,16 @@ pub(super) enum RecoveryState {
     Next(RecoveryAction),
 }
 
-/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step. `uncombinable`
-/// attempts, whose stored partials make no signature, are left out.
+/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step.
+/// `uncombinable` attempts, whose stored partials make no signature, are left out.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
     subject: &SignRequest,
     uncombinable: &BTreeSet<Attempt>,
 ) -> Result<RecoveryState, Refusal> {
     let mut reports = own_reports(host, subject.intent()).await?;
-    if reports.is_empty() && host.inherited(subject.intent())?.is_some_and(|b| b.intent != Some(subject.verified().digest()))
+    if reports.is_empty()
+        && host.inherited(subject.intent())?.is_some_and(|b| b.intent != Some(subject.verified().digest()))
     {
         return Err(Reason::RequestIdConflict.into());
     }
@@ -53,7 +54,8 @@ pub(super) async fn choose_next_step(
         if let Some(result) = response.result.filter(|result| verify_result(host, subject, result).is_ok()) {
             return Ok(RecoveryState::Completed(result));
         }
-        reports.extend(response.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
+        reports
+            .extend(response.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
     }
     holders_check?;
     let last_attempt = reports.iter().map(|r| r.vote.attempt).max();
@@ -87,7 +89,10 @@ pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &V
     let subject = admit::subject(verified.clone(), Some((&*record, state))).ok()?;
     let others: Vec<_> = record.participants.iter().filter(|holder| *holder != host.name()).cloned().collect();
     let responses = host.request_reports(&others, verified).await;
-    responses.into_iter().filter_map(|response| response.ok()?.result).find(|result| verify_result(host, &subject, result).is_ok())
+    responses
+        .into_iter()
+        .filter_map(|response| response.ok()?.result)
+        .find(|result| verify_result(host, &subject, result).is_ok())
 }
 
 /// Whether a peer's report is about its own part in this request, and its signed promise or certificate proves it.
@@ -101,12 +106,14 @@ fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &SignRequest, ros
         && vote.signers.contains(peer);
     matches_request
         && match &report.outcome {
-            AttemptOutcome::Abandoned(message) => Abandonment::verify(message, roster).is_ok_and(|(signer, abandonment)| {
-                signer == *peer
-                    && abandonment.attempt == vote.attempt
-                    && abandonment.request_id == vote.request_id
-                    && abandonment.tenant == vote.tenant
-            }),
+            AttemptOutcome::Abandoned(message) => {
+                Abandonment::verify(message, roster).is_ok_and(|(signer, abandonment)| {
+                    signer == *peer
+                        && abandonment.attempt == vote.attempt
+                        && abandonment.request_id == vote.request_id
+                        && abandonment.tenant == vote.tenant
+                })
+            }
             AttemptOutcome::Released { certificate, .. } => {
                 roster.verify_with_history(|past_roster| certificate.open(past_roster)).as_ref() == Ok(vote)
             }
@@ -126,7 +133,11 @@ pub(super) async fn adopt(host: &impl LeaderHost, subject: &SignRequest, bytes: 
 }
 
 /// Stores a result that was combined from stored partials, unless the key has been frozen meanwhile, and announces it.
-pub(super) async fn finish(host: &impl LeaderHost, subject: &SignRequest, result: &SignResult) -> Result<Vec<u8>, Refusal> {
+pub(super) async fn finish(
+    host: &impl LeaderHost,
+    subject: &SignRequest,
+    result: &SignResult,
+) -> Result<Vec<u8>, Refusal> {
     host.commit(unless_frozen(complete_batch(subject, result, host.boot(), host.now()), &subject.intent().key)).await?;
     let bytes = result.encode_to_vec();
     host.announce(Audience::All, subject, &bytes);

@@ -3,8 +3,8 @@
 
 use super::LeaderHost;
 use crate::admit::Permit;
-use crate::reservations::BucketConflict;
 use crate::member::VoteOutcome;
+use crate::reservations::BucketConflict;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;

@@ -1,7 +1,7 @@
 //! The member's side of a [signature in one call](crate::direct).
 
 use super::check_still_active;
-use crate::direct::{Offer, Reply, DirectVote, is_eligible, record_failure, concat_batches};
+use crate::direct::{DirectVote, Offer, Reply, concat_batches, is_eligible, record_failure};
 use crate::host::Host;
 use crate::session::SessionError;
 use crate::sign_session::{SignInputs, failure};
@@ -19,7 +19,8 @@ pub(super) async fn reply(
     offer: Offer,
 ) -> Result<Reply, Refusal> {
     if !is_eligible(start.reserved.permit()) {
-        return Err(Refusal::new(Reason::ProtocolViolation).with("detail", "this request needs a signing session and cannot be signed in one call"));
+        return Err(Refusal::new(Reason::ProtocolViolation)
+            .with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
     let now = host.now();
     let computed = host.compute(|| {

@@ -1,14 +1,14 @@
 //! Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
 
-use super::{admit_locally, check_still_active, check_inherited_attempts, direct};
-use crate::admit::{VerifiedIntent, SignRequest};
+use super::{admit_locally, check_inherited_attempts, check_still_active, direct};
+use crate::admit::{SignRequest, VerifiedIntent};
 use crate::checks;
-use crate::reservations::holds::Hold;
-use crate::reservations::{BucketConflict, attach_reservations, buckets};
 use crate::direct::{Offer, Reply};
 use crate::host::{Host, SessionKey};
 use crate::presign::PoolScope;
 use crate::recovery::proves_abandoned;
+use crate::reservations::holds::Hold;
+use crate::reservations::{BucketConflict, attach_reservations, buckets};
 use crate::session::Members;
 use crate::sign_session::SignInputs;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::AttemptState;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Attempt, Reservations, Digest, NodeName, PartyIndex, Reason, Refusal, SignerSet};
+use tally_domain::{Attempt, Digest, NodeName, PartyIndex, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
 
 /// A leader's proposal for a request, unchecked.
@@ -114,11 +114,9 @@ pub async fn join<H: Host>(
     let share = host.share(record).await?;
     // A leader that has given up meanwhile would not answer in the session.
     host.check_deadline()?;
-    let presigned = proposal
-        .pooled
-        .as_ref()
-        .filter(|_| permit.subject().jobs().count() == 1)
-        .and_then(|pooled| host.pool().take(&PoolScope::of(record, &leader, &members), pooled.presignature, host.now()));
+    let presigned = proposal.pooled.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(|pooled| {
+        host.pool().take(&PoolScope::of(record, &leader, &members), pooled.presignature, host.now())
+    });
     let (boot, bundle) = (host.boot().clone(), host.bundle());
     let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
     match (proposal.pooled.clone(), presigned) {
@@ -144,7 +142,11 @@ async fn open_session<H: Host>(
 ) -> Result<H::Inbox, Refusal> {
     let permit = start.reserved.permit();
     let mut inbox = host.open_inbox(session, &start.members)?;
-    let mark = if presigns { checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &start.members)? } else { None };
+    let mark = if presigns {
+        checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &start.members)?
+    } else {
+        None
+    };
     host.commit_permit(permit, origin, host.permit_batch(permit, origin, Vec::from_iter(mark))).await?;
     host.store_approvals(permit).await?;
     check_still_active(host, permit).map(|()| inbox)

@@ -3,9 +3,9 @@
 use super::{admit_locally, check_attempt_number};
 use crate::admit::VerifiedIntent;
 use crate::approval::unless_rejected;
-use crate::reservations::{BucketConflict, check_vote_request, buckets};
 use crate::freeze::unless_frozen;
 use crate::host::{Host, KeyWithState};
+use crate::reservations::{BucketConflict, buckets, check_vote_request};
 use tally_audit::event::Origin;
 use tally_domain::boot::SignedMessage;
 use tally_domain::vote::VoteBody;

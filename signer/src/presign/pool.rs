@@ -168,9 +168,7 @@ impl Pool {
         let mut levels = self.levels();
         let mut capacity = OWN_MAX.saturating_sub(levels.values().map(|level| level.ready).sum());
         let state = self.state();
-        levels.retain(|key, level| {
-            state.demand.get(key).is_some_and(|demand| !demand.defers_refill(level.ready, now))
-        });
+        levels.retain(|key, level| state.demand.get(key).is_some_and(|demand| !demand.defers_refill(level.ready, now)));
         let shortfall = |(key, level): (KeyName, PoolLevel)| {
             let count = level.target.saturating_sub(level.ready).min(capacity);
             capacity -= count;
@@ -201,8 +199,9 @@ impl Pool {
         usable: impl Fn(&NodeName) -> bool,
     ) -> Option<(Presigned, Vec<NodeName>)> {
         let peers = |scope: &PoolScope| Vec::from_iter(scope.signers.iter().filter(|name| **name != self.me).cloned());
-        let is_usable =
-            |scope: &PoolScope| scope.leader == self.me && scope.epoch == record.epoch && peers(scope).iter().all(&usable);
+        let is_usable = |scope: &PoolScope| {
+            scope.leader == self.me && scope.epoch == record.epoch && peers(scope).iter().all(&usable)
+        };
         let mut state = self.state();
         let queues = state.queues.get_mut(&record.name)?;
         queues.iter_mut().for_each(|queue| queue.expire(now));
@@ -249,7 +248,8 @@ impl Pool {
     /// signer set is too large.
     pub fn begin_refill(self: Arc<Self>, scope: PoolScope, scheme: Scheme) -> Result<RefillSlot, Refusal> {
         if self.per_key_max == 0 || scope.signers.len() > SIGNERS_MAX {
-            return Err(Refusal::new(Reason::ParameterRange).with("detail", "presignatures are disabled on this node, or the signer set is too large"));
+            return Err(Refusal::new(Reason::ParameterRange)
+                .with("detail", "presignatures are disabled on this node, or the signer set is too large"));
         }
         if !self.state().refilling.insert(scope.leader.clone()) {
             return Err(Reason::Contention.into());

@@ -158,7 +158,8 @@ impl PresignSession {
                     Progress::Wait(out) => Ok(self.members.protocol(echo, out)),
                     Progress::Done(out, presignatures) => {
                         let (actions, seeds) = (self.members.protocol(echo, out), std::mem::take(&mut self.seeds));
-                        let generated = Presigned::from_batch(presignatures, self.record.scheme, seeds, &self.commitments);
+                        let generated =
+                            Presigned::from_batch(presignatures, self.record.scheme, seeds, &self.commitments);
                         self.stage = Stage::Pooling { generated: generated.map_err(SessionError::Fault)? };
                         Ok(actions)
                     }

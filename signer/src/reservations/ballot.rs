@@ -8,7 +8,7 @@ use crate::result::key_ids_match;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::event::EventBody;
 use tally_domain::boot::{BadSignedMessage, SignedMessage};
-use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, Quorum, UnixMillis};
@@ -57,7 +57,10 @@ pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMes
     let attempt = AttemptId { tenant: body.tenant.clone(), request: body.request_id, attempt: body.attempt };
     let vote = Write::Vote { attempt, message: message.encode_to_vec(), body: body.to_bytes() };
     let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
-    (message, WriteBatch { writes: reservation_write(body).into_iter().chain([vote]).collect(), log_entries: vec![entry] })
+    (
+        message,
+        WriteBatch { writes: reservation_write(body).into_iter().chain([vote]).collect(), log_entries: vec![entry] },
+    )
 }
 
 /// The write that stores a vote's limit reservations, if it has any.

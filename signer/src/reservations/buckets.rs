@@ -2,11 +2,11 @@
 //! an exhausted bucket has budget again.
 
 use super::holds::{Hold, Holds};
-use super::{BucketConflict, BucketSearch, BudgetExhausted, FreeBudget, BudgetSearch, find_conflict};
+use super::{BucketConflict, BucketSearch, BudgetExhausted, BudgetSearch, FreeBudget, find_conflict};
 use rand_core::Rng;
 use std::sync::Arc;
-use tally_domain::reservation::{Claimant, BucketLedger};
-use tally_domain::{Charge, Reservations, Interval, BucketId, Refusal, UnixMillis};
+use tally_domain::reservation::{BucketLedger, Claimant};
+use tally_domain::{BucketId, Charge, Interval, Refusal, Reservations, UnixMillis};
 
 /// The reservations that a node has voted for, by limit bucket. Reads can fail with `STORAGE` or `TAMPERED`.
 pub trait LimitBuckets {
@@ -104,7 +104,8 @@ pub fn exhausted_refusal(
 ) -> Result<Refusal, Refusal> {
     let mut available_at = now;
     for charge in charges {
-        available_at = available_at.max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, by, charge))?);
+        available_at = available_at
+            .max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, by, charge))?);
     }
     let seconds = available_at.0.saturating_sub(now.0).div_ceil(1_000);
     // If this node's records show free budget, peers know of more reservations, whose expiry is unknown here.
@@ -115,11 +116,17 @@ pub fn exhausted_refusal(
 ///
 /// # Errors
 /// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range would be accepted either; those of [`LimitBuckets`].
-pub fn find_conflicts(buckets: &impl LimitBuckets, by: &Claimant, reservations: Option<&Reservations>) -> Result<Vec<BucketConflict>, Refusal> {
+pub fn find_conflicts(
+    buckets: &impl LimitBuckets,
+    by: &Claimant,
+    reservations: Option<&Reservations>,
+) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     for reservation in reservations.buckets() {
-        found.extend(buckets.with_ledger(reservation.bucket(), |ledger| find_conflict(by, reservation, reservations.issued_at(), ledger))??);
+        found.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
+            find_conflict(by, reservation, reservations.issued_at(), ledger)
+        })??);
     }
     Ok(found)
 }

@@ -7,11 +7,13 @@ mod gaps;
 use gaps::Gaps;
 use rand_core::Rng;
 use std::collections::BTreeSet;
-use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, BucketLedger, VotedReservation, horizon_ms};
-use tally_domain::{Charge, Interval, BucketReservation, UnixMillis};
+use tally_domain::reservation::{
+    BucketLedger, Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation, horizon_ms,
+};
+use tally_domain::{BucketReservation, Charge, Interval, UnixMillis};
 
-/// Maximum number of expiry times that [`FreeBudget::available_at`] examines, so that it returns in about a millisecond. If a
-/// charge needs more reservations to expire, the last time examined is returned as a lower bound.
+/// Maximum number of expiry times that [`FreeBudget::available_at`] examines, so that it returns in about a
+/// millisecond. If a charge needs more reservations to expire, the last time examined is returned as a lower bound.
 const EXPIRIES_MAX: usize = 1024;
 
 /// One request's search for free budget in one limit bucket.
@@ -102,7 +104,8 @@ impl FreeBudget {
             && free_at <= self.at
         {
             self.expiries.pop_first();
-            let still_reserved = ledger.overlapping(range).filter(|(_, v)| self.free_at(v) > self.at).map(|(range, _)| range);
+            let still_reserved =
+                ledger.overlapping(range).filter(|(_, v)| self.free_at(v) > self.at).map(|(range, _)| range);
             for free in subtract(range, &merged(still_reserved.collect())) {
                 self.gaps.release(free);
             }
@@ -121,10 +124,12 @@ impl FreeBudget {
         let charge = search.charge;
         let excluded = merged(held.chain(search.hints.iter().copied()).collect());
         // Use the request's own latest reservation, or else the latest one for the same effect.
-        let own = ledger.own(by).max_by_key(|v| if v.claimant == *by { (true, v.nth.into()) } else { (false, v.last.0) });
+        let own =
+            ledger.own(by).max_by_key(|v| if v.claimant == *by { (true, v.nth.into()) } else { (false, v.last.0) });
         let previous = own.filter(|voted| {
-            let is_free =
-                |range: &Interval| self.other_ranges(ledger, by, *range).is_empty() && subtract(*range, &excluded) == [*range];
+            let is_free = |range: &Interval| {
+                self.other_ranges(ledger, by, *range).is_empty() && subtract(*range, &excluded) == [*range]
+            };
             voted.intervals.iter().all(is_free) && BucketReservation::new(charge, voted.intervals.clone()).is_ok()
         });
         BucketView {
@@ -156,7 +161,8 @@ impl FreeBudget {
             at = next;
             while let Some((_, range)) = expiries.next_if(|(free_at, _)| *free_at == next) {
                 let horizon = horizon_ms(self.window_ms);
-                let still_reserved = ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && v.last.plus(horizon) > at);
+                let still_reserved =
+                    ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && v.last.plus(horizon) > at);
                 for free in subtract(range, &merged(still_reserved.map(|(range, _)| range).collect())) {
                     self.gaps.release(free);
                     freed.push(free);

@@ -2,8 +2,8 @@
 //! and an ERC-20 payment under an authorization with a given nonce. A stuck payment that is resent with a higher fee is
 //! therefore charged to velocity limits only once (docs/adr/0016).
 
-use tally_domain::reservation::account_nonce;
 use tally_domain::facts::Facts;
+use tally_domain::reservation::account_nonce;
 use tally_domain::{Digest, Edition, Intent};
 use tally_policy::{Bundle, single_use_id};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::reservation::Claimant;
-use tally_domain::{Reservations, Interval, BucketId};
+use tally_domain::{BucketId, Interval, Reservations};
 
 /// The held ranges of each limit bucket, with their owners.
 type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
@@ -28,7 +28,10 @@ impl Holds {
     pub(crate) fn try_hold(self: &Arc<Self>, by: &Claimant, reservations: Option<&Reservations>) -> Option<Hold> {
         self.reserve(by, |held| {
             let free = reservations.is_none_or(|reservations| {
-                reservations.buckets().iter().all(|l| l.intervals().iter().all(|i| !held.in_bucket(l.bucket()).any(|h| h.overlaps(*i))))
+                reservations
+                    .buckets()
+                    .iter()
+                    .all(|l| l.intervals().iter().all(|i| !held.in_bucket(l.bucket()).any(|h| h.overlaps(*i))))
             });
             free.then(|| reservations.cloned())
         })

@@ -8,20 +8,20 @@
 //! [`Clearance`].
 
 use crate::admit::{VerifiedIntent, permitting_rule};
-use crate::approval::{self, PermittedBy, ApprovalQuery};
+use crate::approval::{self, ApprovalQuery, PermittedBy};
 use crate::boot::BootIdentity;
-use crate::reservations::ballot::{BadVote, Ballot, BallotError, vote, reservation_write};
+use crate::reservations::ballot::{BadVote, Ballot, BallotError, reservation_write, vote};
 use crate::reservations::voter::{ReservationError, check};
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
-use tally_domain::reservation::Claimant;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{AttemptId, NamedBucket, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptId, NamedBucket, Write, WriteBatch};
+use tally_domain::reservation::Claimant;
 use tally_domain::roster::Roster;
-use tally_domain::vote::{QuorumCertificate, HomeTask, VoteBody};
-use tally_domain::{Attempt, Charge, Reservations, Digest, NodeName, Quorum, Reason, Refusal, UnixMillis};
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, charges, decide, buckets};
+use tally_domain::vote::{HomeTask, QuorumCertificate, VoteBody};
+use tally_domain::{Attempt, Charge, Digest, NodeName, Quorum, Reason, Refusal, Reservations, UnixMillis};
+use tally_policy::{Bundle, DecisionRequest, PolicyAction, buckets, charges, decide};
 
 /// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] mints it.
 #[derive(Debug)]
@@ -142,7 +142,12 @@ impl HomeWork {
     ///
     /// # Errors
     /// [`ReservationError`].
-    pub fn reserve(&self, attempt: Attempt, reservations: Reservations, now: UnixMillis) -> Result<HomeReservation, ReservationError> {
+    pub fn reserve(
+        &self,
+        attempt: Attempt,
+        reservations: Reservations,
+        now: UnixMillis,
+    ) -> Result<HomeReservation, ReservationError> {
         check(&self.charges, Some(&reservations), now)?;
         Ok(HomeReservation { task: self.task.clone(), body: self.task.body(attempt, reservations) })
     }
@@ -153,13 +158,19 @@ impl HomeWork {
     /// # Errors
     /// `PROTOCOL_VIOLATION` or `CLOCK_SKEW` if the sender asks for different content or another node's work, or if its
     /// clock disagrees.
-    pub fn check_vote_request(&self, requested: &VoteBody, from: &NodeName, now: UnixMillis) -> Result<HomeReservation, Refusal> {
+    pub fn check_vote_request(
+        &self,
+        requested: &VoteBody,
+        from: &NodeName,
+        now: UnixMillis,
+    ) -> Result<HomeReservation, Refusal> {
         let violation =
             |detail: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail);
         if self.task.home != *from {
             return Err(violation("only the key's home node may request votes for this operation"));
         }
-        let reservations = requested.reservations.clone().ok_or_else(|| violation("the requested vote has no limit reservation"))?;
+        let reservations =
+            requested.reservations.clone().ok_or_else(|| violation("the requested vote has no limit reservation"))?;
         let reservation = self.reserve(requested.attempt, reservations, now)?;
         if reservation.body == *requested {
             Ok(reservation)

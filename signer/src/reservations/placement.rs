@@ -10,7 +10,7 @@ use crate::reservations::budget::{BucketSearch, BucketView, merged, subtract};
 use crate::reservations::voter::BucketConflict;
 use rand_core::Rng;
 use tally_domain::reservation::{BadReservation, INTERVALS_MAX};
-use tally_domain::{Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, Refusal, UnixMillis};
+use tally_domain::{BucketId, BucketReservation, Charge, Interval, LimitId, Refusal, Reservations, UnixMillis};
 
 /// Maximum number of reserved ranges per bucket that a leader accepts from voters in one call. This stops a malicious
 /// voter from exhausting its memory.
@@ -96,8 +96,8 @@ impl BudgetSearch {
         self.buckets.iter().find(|l| l.charge.bucket == bucket).map_or(&[], |l| &l.hints)
     }
 
-    /// Returns reservations for all buckets, issued at `now`, or `None` if nothing is charged. `view_bucket` returns the view
-    /// of one bucket.
+    /// Returns reservations for all buckets, issued at `now`, or `None` if nothing is charged. `view_bucket` returns
+    /// the view of one bucket.
     ///
     /// # Errors
     /// [`BudgetExhausted`]; those of `view_bucket`.
@@ -139,7 +139,12 @@ impl From<BudgetExhausted> for Refusal {
 }
 
 /// Returns the ranges that an earlier attempt reserved, or else free ones.
-fn ranges_in<R: Rng>(charge: &Charge, view: &BucketView, preferred: Option<Interval>, rng: &mut R) -> Option<Vec<Interval>> {
+fn ranges_in<R: Rng>(
+    charge: &Charge,
+    view: &BucketView,
+    preferred: Option<Interval>,
+    rng: &mut R,
+) -> Option<Vec<Interval>> {
     if view.is_overdrawn() {
         return None;
     }
@@ -151,7 +156,12 @@ fn ranges_in<R: Rng>(charge: &Charge, view: &BucketView, preferred: Option<Inter
 /// Reuses the ranges that earlier requests reserved for the same one-time effect. Takes as many of their units as are
 /// charged, and adds free units if they are too few. Choosing different ranges would block both sets for all other
 /// requests.
-fn reuse_ranges<R: Rng>(charge: &Charge, view: &BucketView, preferred: Option<Interval>, rng: &mut R) -> Option<Vec<Interval>> {
+fn reuse_ranges<R: Rng>(
+    charge: &Charge,
+    view: &BucketView,
+    preferred: Option<Interval>,
+    rng: &mut R,
+) -> Option<Vec<Interval>> {
     let held = merged(view.replaced().to_vec());
     let units = held.iter().fold(0u128, |sum, interval| sum.saturating_add(interval.units()));
     let rest = match charge.amount.checked_sub(units) {
@@ -164,8 +174,8 @@ fn reuse_ranges<R: Rng>(charge: &Charge, view: &BucketView, preferred: Option<In
     (all.len() <= INTERVALS_MAX).then_some(all)
 }
 
-/// Finds ranges for a charge in these gaps. Takes the first fit in the partition `preferred`, or else a random one. If no
-/// single gap is large enough, takes up to eight ranges. Always succeeds if eight gaps together are large enough.
+/// Finds ranges for a charge in these gaps. Takes the first fit in the partition `preferred`, or else a random one. If
+/// no single gap is large enough, takes up to eight ranges. Always succeeds if eight gaps together are large enough.
 pub fn find_ranges<R: Rng>(
     charge: &Charge,
     gaps: &[Interval],
@@ -173,7 +183,9 @@ pub fn find_ranges<R: Rng>(
     rng: &mut R,
 ) -> Option<Vec<Interval>> {
     let fits: Vec<Interval> = gaps.iter().copied().filter(|g| g.units() >= charge.amount).collect();
-    let in_one = preferred.and_then(|partition| first_fit(&fits, partition, charge.amount)).or_else(|| random_fit(&fits, charge.amount, rng));
+    let in_one = preferred
+        .and_then(|partition| first_fit(&fits, partition, charge.amount))
+        .or_else(|| random_fit(&fits, charge.amount, rng));
     let scattered = || preferred.is_none().then(|| ranges(&shuffled(gaps, rng), charge.amount)).flatten();
     in_one.or_else(scattered).or_else(|| from_largest_gaps(gaps.to_vec(), charge.amount))
 }
@@ -182,7 +194,9 @@ pub fn find_ranges<R: Rng>(
 fn first_fit(fits: &[Interval], partition: Interval, amount: u128) -> Option<Vec<Interval>> {
     let mut candidates =
         fits.iter().filter_map(|gap| interval(gap.from().max(partition.from()), amount).filter(|p| p.to() <= gap.to()));
-    candidates.find(|candidate| partition.from() <= candidate.from() && candidate.from() < partition.to()).map(|candidate| vec![candidate])
+    candidates
+        .find(|candidate| partition.from() <= candidate.from() && candidate.from() < partition.to())
+        .map(|candidate| vec![candidate])
 }
 
 /// Picks a random position whose offset from a gap's start is a multiple of the amount. Leaders with similar amounts

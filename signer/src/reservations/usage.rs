@@ -3,7 +3,7 @@
 
 use crate::reservations::budget::{FreeBudget, merged, subtract};
 use tally_audit::event::BucketSnapshot;
-use tally_domain::reservation::{Claimant, BucketLedger};
+use tally_domain::reservation::{BucketLedger, Claimant};
 use tally_domain::{Charge, Interval, UnixMillis};
 
 /// Returns the usage of the charged bucket, from this node's records and the ranges that voters `reported`.
@@ -25,15 +25,27 @@ pub fn bucket_usage(
     }
 }
 
-/// Like [`bucket_usage`], but adds the time at which the charge will fit if it does not fit now. `budget` must have been
-/// advanced to `now`.
-pub fn usage_with_forecast(charge: &Charge, by: &Claimant, ledger: &BucketLedger, budget: &mut FreeBudget, now: UnixMillis) -> BucketSnapshot {
+/// Like [`bucket_usage`], but adds the time at which the charge will fit if it does not fit now. `budget` must have
+/// been advanced to `now`.
+pub fn usage_with_forecast(
+    charge: &Charge,
+    by: &Claimant,
+    ledger: &BucketLedger,
+    budget: &mut FreeBudget,
+    now: UnixMillis,
+) -> BucketSnapshot {
     let available_at = Some(budget.available_at(ledger, by, charge)).filter(|at| *at > now);
     BucketSnapshot { available_at, ..bucket_usage(charge, by, ledger, &[], now) }
 }
 
 /// Counts the units reserved by other requests: those in this node's records, and any others that voters reported.
-fn reserved_units(charge: &Charge, by: &Claimant, ledger: &BucketLedger, reported: &[Interval], now: UnixMillis) -> u128 {
+fn reserved_units(
+    charge: &Charge,
+    by: &Claimant,
+    ledger: &BucketLedger,
+    reported: &[Interval],
+    now: UnixMillis,
+) -> u128 {
     let held = ledger.reserved_by_others(by, now, charge.window_ms);
     let others = |range: &Interval| ledger.conflicts(*range, by, now, charge.window_ms);
     let reported: u128 = merged(reported.to_vec())
@@ -49,7 +61,7 @@ fn reserved_units(charge: &Charge, by: &Claimant, ledger: &BucketLedger, reporte
 mod tests {
     use super::*;
     use tally_domain::reservation::{VotedReservation, horizon_ms};
-    use tally_domain::{Digest, LimitId, BucketId, RequestId, Tenant};
+    use tally_domain::{BucketId, Digest, LimitId, RequestId, Tenant};
 
     const AT: UnixMillis = UnixMillis(1_795_298_460_000);
     const HOUR_MS: u64 = 3_600_000;
@@ -76,7 +88,9 @@ mod tests {
         let again = ledger(vec![voted(1, 1, 0, 40, AT), voted(1, 2, 20, 60, AT)]);
         assert_eq!(bucket_usage(&charge, &by(3), &again, &[], AT).used, 40, "a request is signed once");
 
-        let usage = |ledger: &BucketLedger| usage_with_forecast(&charge, &by(3), ledger, &mut FreeBudget::of(ledger, &charge, AT), AT);
+        let usage = |ledger: &BucketLedger| {
+            usage_with_forecast(&charge, &by(3), ledger, &mut FreeBudget::of(ledger, &charge, AT), AT)
+        };
         let has_budget = usage(&plain);
         assert_eq!((has_budget.used, has_budget.available_at), (50, None));
         let full = ledger(vec![voted(1, 1, 0, 80, AT.minus(60_000))]);

@@ -3,23 +3,24 @@
 
 use crate::admit::Permit;
 use crate::boot::BootIdentity;
-use crate::reservations::ballot::{SessionBinding, vote_body, reservation_write};
+use crate::reservations::ballot::{SessionBinding, reservation_write, vote_body};
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
-use tally_domain::reservation::{Claimant, ReservationConflict, ISSUED_AT_TOLERANCE_MS, BucketLedger};
 use tally_domain::ports::store::WriteBatch;
+use tally_domain::reservation::{BucketLedger, Claimant, ISSUED_AT_TOLERANCE_MS, ReservationConflict};
 use tally_domain::time::format_duration;
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, NodeName, Reason, Refusal, SignerSet, UnixMillis,
+    BucketId, BucketReservation, Charge, Interval, LimitId, NodeName, Reason, Refusal, Reservations, SignerSet,
+    UnixMillis,
 };
 
 /// Maximum number of reserved ranges that a voter reports to a leader. A busy limit bucket has more, but these are
 /// enough to find free budget.
 pub const REPORTED_RANGES_MAX: usize = 256;
 
-/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`attach_reservations`] creates it, and
-/// every vote is built from it. A charged request therefore cannot get a vote without reservations.
+/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`attach_reservations`]
+/// creates it, and every vote is built from it. A charged request therefore cannot get a vote without reservations.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct ReservedPermit {
@@ -43,7 +44,11 @@ impl ReservedPermit {
 ///
 /// # Errors
 /// [`ReservationError`].
-pub fn attach_reservations(permit: Permit, reservations: Option<Reservations>, now: UnixMillis) -> Result<ReservedPermit, ReservationError> {
+pub fn attach_reservations(
+    permit: Permit,
+    reservations: Option<Reservations>,
+    now: UnixMillis,
+) -> Result<ReservedPermit, ReservationError> {
     check(permit.charges(), reservations.as_ref(), now)?;
     Ok(ReservedPermit { permit, reservations })
 }
@@ -124,8 +129,14 @@ pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixM
 /// # Errors
 /// `PROTOCOL_VIOLATION` if the leader requests a different vote or asks a member of S. `CLOCK_SKEW` if the leader's
 /// time differs.
-pub fn check_vote_request(permit: Permit, requested: VoteBody, me: &NodeName, now: UnixMillis) -> Result<NonSignerVote, Refusal> {
-    let violation = |detail: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail);
+pub fn check_vote_request(
+    permit: Permit,
+    requested: VoteBody,
+    me: &NodeName,
+    now: UnixMillis,
+) -> Result<NonSignerVote, Refusal> {
+    let violation =
+        |detail: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail);
     if requested.signers.contains(me) {
         return Err(violation("a signer may vote only inside the signing session"));
     }

@@ -121,8 +121,8 @@ impl ChangeShares {
         Ok(NextAction::Deal(Proposal { epoch, dealers, leader: leader.clone() }))
     }
 
-    /// Every holder that stays must deal, unless it is repaired: otherwise a refresh would hand a share to a machine that
-    /// only has the name of a holder.
+    /// Every holder that stays must deal, unless it is repaired: otherwise a refresh would hand a share to a machine
+    /// that only has the name of a holder.
     fn staying_dealers(&self) -> BTreeSet<NodeName> {
         let repaired = self.repaired();
         let stays = |node: &&NodeName| self.holders().contains(node) && !repaired.contains(node);

@@ -20,7 +20,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::join_names;
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, WriteBatch, Write};
+use tally_domain::ports::store::{EpochWrite, Write, WriteBatch};
 use tally_domain::{Attempt, DerivationPath, Digest, NodeName, PartyIndex, UnixMillis};
 use tally_mpc::{BareShare, Fault, KeygenOutput, Progress, Protocol, Reshare, SessionContext, SessionId};
 

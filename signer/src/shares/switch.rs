@@ -12,7 +12,7 @@ use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, WriteBatch, Store, Write};
+use tally_domain::ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, Store, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Attempt, KeyName, NodeName, Quorum, Reason, Refusal, UnixMillis};
 
@@ -35,7 +35,12 @@ impl ClearedPermit<ChangeShares> {
     ///
     /// # Errors
     /// `PARAMETER_RANGE` if the record does not match the client's request.
-    pub fn sign_vote(&self, record: &KeyRecord, boot: &BootIdentity, now: UnixMillis) -> Result<(SignedEpochVote, WriteBatch), Refusal> {
+    pub fn sign_vote(
+        &self,
+        record: &KeyRecord,
+        boot: &BootIdentity,
+        now: UnixMillis,
+    ) -> Result<(SignedEpochVote, WriteBatch), Refusal> {
         let operation = self.operation();
         operation.check_epoch_number(record.epoch, now)?;
         if !operation.matches(record) {
@@ -49,11 +54,15 @@ impl ClearedPermit<ChangeShares> {
             AttemptId { tenant: record.tenant.clone(), request: self.intent().request_id, attempt: Attempt(1) };
         let body = self.verified().digest().0.to_vec();
         let writes = vec![
-            Write::Epoch(Box::new(record.clone()), EpochWrite::Vote { from: operation.from.epoch, is_holder: holder.is_some() }),
+            Write::Epoch(
+                Box::new(record.clone()),
+                EpochWrite::Vote { from: operation.from.epoch, is_holder: holder.is_some() },
+            ),
             Write::Vote { attempt: attempt.clone(), message: body.clone(), body: body.clone() },
             Write::Release { attempt, partial: body, certificate: Vec::new() },
         ];
-        let batch = WriteBatch { writes, log_entries: vec![boot.log_entry(now, EventBody::EpochVoted { vote: vote.clone() })] };
+        let batch =
+            WriteBatch { writes, log_entries: vec![boot.log_entry(now, EventBody::EpochVoted { vote: vote.clone() })] };
         let batch = if operation.is_reshare() { unless_frozen(batch, &record.name) } else { batch };
         Ok((SignedEpochVote { vote, holder }, while_bundle_active(batch, self.bundle())))
     }
@@ -79,7 +88,8 @@ impl ClearedPermit<ChangeShares> {
         let has_voted = |node: &NodeName| responses.contains_key(node);
         require_nodes(record.participants.len(), &record.participants, has_voted)?;
         require_nodes(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
-        let holders = KeyCertificate { signed_records: responses.values().filter_map(|signed| signed.holder.clone()).collect() };
+        let holders =
+            KeyCertificate { signed_records: responses.values().filter_map(|signed| signed.holder.clone()).collect() };
         CertifiedEpoch::verify(
             EpochCertificate { holders, votes: responses.into_values().map(|signed| signed.vote).collect() },
             roster,
@@ -123,11 +133,16 @@ impl CertifiedEpoch {
             own.iter().any(|row| row.record == *record && matches!(row.state, EpochState::Voted { .. }))
         };
         let is_proved = |candidate: &&Self| {
-            reported.iter().filter(|other| other.record == candidate.record).count() > usize::from(roster.tolerance.faulty)
+            reported.iter().filter(|other| other.record == candidate.record).count()
+                > usize::from(roster.tolerance.faulty)
                 || (has_voted(&candidate.record) && !candidate.certificate.votes.is_empty())
                 || candidate.certificate.verify(roster).is_ok()
         };
-        reported.iter().filter(is_proved).max_by_key(|candidate| (candidate.record.epoch, candidate.certificate.votes.len())).cloned()
+        reported
+            .iter()
+            .filter(is_proved)
+            .max_by_key(|candidate| (candidate.record.epoch, candidate.certificate.votes.len()))
+            .cloned()
     }
 
     /// The epoch's record.
@@ -160,7 +175,8 @@ impl CertifiedEpoch {
                 log_entries: vec![boot.log_entry(at, EventBody::KeyActive { certificate: certificate.holders })],
             }));
         };
-        let stored = store.request(&tenant, &vote.request_id)?.filter(|row| row.reserved_id.intent_digest == vote.intent);
+        let stored =
+            store.request(&tenant, &vote.request_id)?.filter(|row| row.reserved_id.intent_digest == vote.intent);
         if stored.is_some_and(|row| !matches!(row.state, RequestState::Completed(_))) {
             writes.push(Write::Complete { tenant, request: vote.request_id, result: vote.to_bytes(), at });
         }

@@ -2,9 +2,9 @@
 //! one call](crate::direct) share these.
 
 use crate::boot::BootIdentity;
-use crate::reservations::{self, SessionBinding, ReservedPermit};
 use crate::direct::concat_batches;
 use crate::freeze::unless_frozen;
+use crate::reservations::{self, ReservedPermit, SessionBinding};
 use crate::session::{Failure, Members, SessionError, failed_check_batch};
 use crate::veto::while_bundle_active;
 use prost::Message as _;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, PartyIndex, SignerSet, UnixMillis};
 use tally_mpc::{KeyShare, Protocol, SessionContext};
@@ -47,14 +47,15 @@ pub(crate) struct OwnVote {
 }
 
 impl OwnVote {
-    /// Binds the one-time material `nonce` to the request. If it was generated `from_pool` of time, the write batch marks
-    /// it as spent.
+    /// Binds the one-time material `nonce` to the request. If it was generated `from_pool` of time, the write batch
+    /// marks it as spent.
     pub(crate) fn new(start: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
         let binding = SessionBinding { attempt: start.attempt, signers: start.members.names(), nonce, session };
         let body = reservations::vote_body(&start.reserved, &binding);
         let (signed_vote, mut batch) = reservations::vote(&body, &start.boot, now);
         batch.writes.extend(from_pool.then_some(Write::SpendPresignature(nonce)));
-        let batch = while_bundle_active(unless_frozen(batch, &start.reserved.permit().subject().intent().key), body.bundle);
+        let batch =
+            while_bundle_active(unless_frozen(batch, &start.reserved.permit().subject().intent().key), body.bundle);
         Self { body, signed_vote, batch }
     }
 }
@@ -66,7 +67,8 @@ pub(crate) fn failure(start: &SignInputs, error: &SessionError, must_abandon: bo
     let (record, intent) = (reserved.permit().subject().record(), reserved.permit().subject().intent());
     let mut batch = failed_check_batch(error, &record.name, record.epoch, members, boot, now);
     if must_abandon {
-        let abandonment = Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: *attempt };
+        let abandonment =
+            Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: *attempt };
         batch = concat_batches(batch, abandon_batch(&abandonment, boot, now));
     }
     Failure::with_batch(batch, error, members, Some(intent.request_id), boot, now)
@@ -90,7 +92,8 @@ pub fn abandon_batch(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMi
 /// presignature if it was made ahead of time.
 pub(crate) fn context_digest(start: &SignInputs, presignature: Option<Digest>) -> Digest {
     let context = context(start, BTreeMap::new()).id().digest();
-    presignature.map_or(context, |binding| TaggedHash::new("tally/v1/about").field(&context.0).field(&binding.0).finish())
+    presignature
+        .map_or(context, |binding| TaggedHash::new("tally/v1/about").field(&context.0).field(&binding.0).finish())
 }
 
 pub(super) fn context(start: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {

@@ -1,7 +1,7 @@
 //! The stages of a signing session, and the messages that it keeps for later ones.
 
-use crate::reservations::Ballot;
 use crate::release::UnreleasedPartial;
+use crate::reservations::Ballot;
 use crate::result::SignResult;
 use crate::session::PersistId;
 use crate::wire::Message;

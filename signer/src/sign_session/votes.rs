@@ -1,9 +1,9 @@
 //! The voting stage. If a limit applies, the leader also asks voters outside the signer set S.
 
 use super::{SignSession, Stage};
-use crate::reservations::{self, BadVote, Ballot, BallotError};
 use crate::freeze::unless_frozen;
 use crate::release;
+use crate::reservations::{self, BadVote, Ballot, BallotError};
 use crate::result::SignResult;
 use crate::session::{Action, QUORUM, SessionError};
 use crate::wire::Message;
@@ -47,7 +47,9 @@ impl SignSession {
         let message = SignedMessage::decode(bytes).map_err(|_| violation("malformed vote".into()))?;
         match ballot.add(from, message, self.start.bundle.roster()) {
             Ok(()) => {}
-            Err(BadVote::Differs { self_contradictory: false }) => return Err(SessionError::Mismatch { stage: "vote" }),
+            Err(BadVote::Differs { self_contradictory: false }) => {
+                return Err(SessionError::Mismatch { stage: "vote" });
+            }
             Err(bad) => return Err(violation(bad.to_string())),
         }
         self.close_ballot(now)
@@ -86,7 +88,11 @@ impl SignSession {
     }
 
     /// Counts the vote of a voter outside S. Once there are enough, the members get them; later ones are dropped.
-    fn on_outside_vote(&mut self, vote: SignedMessage, now: UnixMillis) -> Result<Vec<Action<SignResult>>, SessionError> {
+    fn on_outside_vote(
+        &mut self,
+        vote: SignedMessage,
+        now: UnixMillis,
+    ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         // A vote that does not count is treated as missing, and one beyond the quorum is not needed.
         if ballot.missing_voters().is_empty() || ballot.add_forwarded(vote, self.start.bundle.roster()).is_err() {

@@ -11,7 +11,7 @@ use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{StateSyncWrite, HsmKeyRow, WriteBatch, Store, StoreError, SyncedKeyName, Write};
+use tally_domain::ports::store::{HsmKeyRow, StateSyncWrite, Store, StoreError, SyncedKeyName, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Epoch, HsmKeyRecord, KeyName, NodeName, Refusal, UnixMillis};
 use tally_policy::Bundle;
@@ -72,7 +72,8 @@ impl CertifiedKey {
                 (write, EventBody::KeyActive { certificate: signed.clone() })
             }
             Self::Hsm(_, signed) => {
-                let row = HsmKeyRow { record, intent: reported.intent.clone(), certificate: Some(signed.encode_to_vec()) };
+                let row =
+                    HsmKeyRow { record, intent: reported.intent.clone(), certificate: Some(signed.encode_to_vec()) };
                 let write = Write::StateSync(StateSyncWrite::AdoptHsmKey { name, row, at });
                 (write, EventBody::HsmKeyActive { certificate: signed.clone() })
             }
@@ -85,7 +86,8 @@ impl CertifiedKey {
 fn select_record<'a>(reported: &'a [SyncedKeyName], bundle: &Bundle) -> Option<(&'a SyncedKeyName, CertifiedKey)> {
     let roster = bundle.roster();
     let faulty = usize::from(roster.tolerance.faulty);
-    let certified: Vec<_> = reported.iter().filter_map(|reported| Some((reported, CertifiedKey::verify(reported, roster)?))).collect();
+    let certified: Vec<_> =
+        reported.iter().filter_map(|reported| Some((reported, CertifiedKey::verify(reported, roster)?))).collect();
     let is_vouched = |(reported, key): &&(&SyncedKeyName, CertifiedKey)| {
         let same = certified.iter().filter(|(other, _)| other.record == reported.record);
         let mut vouchers: BTreeSet<_> = same.map(|(other, _)| other.sync_source.clone()).collect();
@@ -95,7 +97,8 @@ fn select_record<'a>(reported: &'a [SyncedKeyName], bundle: &Bundle) -> Option<(
         }
         vouchers.len() > faulty
     };
-    let rank = |(reported, key): &&(&SyncedKeyName, CertifiedKey)| (key.epoch(), key.is_created_by(&reported.intent, bundle));
+    let rank =
+        |(reported, key): &&(&SyncedKeyName, CertifiedKey)| (key.epoch(), key.is_created_by(&reported.intent, bundle));
     certified.iter().filter(is_vouched).max_by_key(rank).cloned()
 }
 
@@ -113,7 +116,8 @@ pub(super) async fn resolve(host: &impl SyncHost, sync_sources: &BTreeSet<NodeNa
         let (mut batch, mut keys) = (WriteBatch::default(), Vec::new());
         for name in &names {
             let mut reported = host.read(|store| unresolved(store, name))?;
-            reported.retain(|reported| sync_sources.contains(&reported.sync_source) && !reported.certificate.is_empty());
+            reported
+                .retain(|reported| sync_sources.contains(&reported.sync_source) && !reported.certificate.is_empty());
             match select_record(&reported, &bundle) {
                 Some((reported, key)) => {
                     let (write, event) = key.write(reported, host.now());

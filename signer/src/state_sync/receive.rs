@@ -1,19 +1,19 @@
 //! Decodes a sync source's page into writes. A malicious source can make this machine withhold votes, just as it can
 //! withhold its own. For a velocity limit, the effect lasts at most one window.
 
-use super::page::{Reservation, Bucket, KeyEntry, Page};
+use super::page::{Bucket, KeyEntry, Page, Reservation};
 use prost::Message;
 use tally_domain::approval::Verdict;
 use tally_domain::boot::SignedMessage;
-use tally_domain::inherited::{InheritedRequest, Objection};
 use tally_domain::cancel::Cancellation;
-use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
+use tally_domain::inherited::{InheritedRequest, Objection};
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::ports::store::{StateSyncWrite, NamedBucket, SyncSourceRow, SyncedKeyName, Write};
+use tally_domain::ports::store::{NamedBucket, StateSyncWrite, SyncSourceRow, SyncedKeyName, Write};
+use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
-use tally_domain::{Approval, Digest, Interval, KeyName, LimitId, BucketId, Reason, Refusal, RequestId, UnixMillis};
+use tally_domain::{Approval, BucketId, Digest, Interval, KeyName, LimitId, Reason, Refusal, RequestId, UnixMillis};
 use tally_policy::Bundle;
 
 /// Maximum number of pages from one sync source. This allows a billion requests, more than a node's disk holds.
@@ -61,10 +61,14 @@ pub(super) fn decode_page(
 }
 
 fn controls(page: &Page) -> Option<Vec<KeyControl>> {
-    fn decode_all<M: Message + Default>(all: &[Vec<u8>], kind: fn(M) -> KeyControl) -> impl Iterator<Item = Option<KeyControl>> {
+    fn decode_all<M: Message + Default>(
+        all: &[Vec<u8>],
+        kind: fn(M) -> KeyControl,
+    ) -> impl Iterator<Item = Option<KeyControl>> {
         all.iter().map(move |bytes| M::decode(bytes.as_slice()).ok().map(kind))
     }
-    let freezes = decode_all(&page.unfreezes, KeyControl::Unfreeze).chain(decode_all(&page.freezes, KeyControl::Freeze));
+    let freezes =
+        decode_all(&page.unfreezes, KeyControl::Unfreeze).chain(decode_all(&page.freezes, KeyControl::Freeze));
     freezes.chain(decode_all(&page.retirements, KeyControl::Retirement)).collect()
 }
 
@@ -82,7 +86,10 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
         writes.push(StateSyncWrite::Request(check_objection(InheritedRequest::from_bytes(bytes)?, bundle)));
     }
     for reservation in &page.reservations {
-        writes.push(StateSyncWrite::Reservation(BucketId(Digest::from_slice(&reservation.bucket)?), decode_reservation(reservation, latest)?));
+        writes.push(StateSyncWrite::Reservation(
+            BucketId(Digest::from_slice(&reservation.bucket)?),
+            decode_reservation(reservation, latest)?,
+        ));
     }
     for bucket in &page.buckets {
         let pruned_before = UnixMillis(bucket.pruned_before_ms).min(latest);
@@ -101,7 +108,11 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
 fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedRequest {
     let Some(objection) = &inherited.objection else { return inherited };
     let reported = inherited.intent.map(|intent| (inherited.request, intent));
-    if reported.is_some() && signed_for(objection, &inherited, bundle) == reported { inherited } else { inherited.barred() }
+    if reported.is_some() && signed_for(objection, &inherited, bundle) == reported {
+        inherited
+    } else {
+        inherited.barred()
+    }
 }
 
 /// The request and intent that an objection is signed for.
@@ -117,10 +128,15 @@ fn signed_for(objection: &Objection, inherited: &InheritedRequest, bundle: &Bund
 }
 
 fn decode_reservation(reservation: &Reservation, latest: UnixMillis) -> Option<VotedReservation> {
-    let intervals: Vec<_> = reservation.intervals.iter().map(|bytes| Interval::from_bytes(bytes)).collect::<Option<_>>()?;
+    let intervals: Vec<_> =
+        reservation.intervals.iter().map(|bytes| Interval::from_bytes(bytes)).collect::<Option<_>>()?;
     let ascending = intervals.is_sorted_by(|a, b| a.to() < b.from());
-    let is_valid = ascending && (1..=INTERVALS_MAX).contains(&intervals.len()) && reservation.first_ms <= reservation.last_ms;
-    let by = Claimant { exclusion_key: Digest::from_slice(&reservation.exclusion_key)?, request: RequestId::from_slice(&reservation.request)? };
+    let is_valid =
+        ascending && (1..=INTERVALS_MAX).contains(&intervals.len()) && reservation.first_ms <= reservation.last_ms;
+    let by = Claimant {
+        exclusion_key: Digest::from_slice(&reservation.exclusion_key)?,
+        request: RequestId::from_slice(&reservation.request)?,
+    };
     let [first, last] = [reservation.first_ms, reservation.last_ms].map(|ms| UnixMillis(ms).min(latest));
     is_valid.then_some(VotedReservation { claimant: by, nth: 1, intervals, first, last })
 }

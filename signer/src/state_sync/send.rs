@@ -2,16 +2,16 @@
 //! between pages and continues to vote. All its votes under the old roster were on disk before the first page, and none
 //! of those rows is lost between pages.
 
-use super::page::{Reservation, Bucket, KeyEntry, Page};
+use super::page::{Bucket, KeyEntry, Page, Reservation};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tally_domain::approval::Verdict;
 use tally_domain::inherited::{InheritedRequest, OBJECTION_MAX_BYTES, Objection};
+use tally_domain::ports::store::{BucketRow, FreezeState, RequestIdRow, Store, reservation_key};
 use tally_domain::reservation::VotedReservation;
-use tally_domain::ports::store::{FreezeState, BucketRow, RequestIdRow, Store, reservation_key};
 use tally_domain::roster::Roster;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Action, Digest, KeyName, BucketId, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, BucketId, Digest, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
 /// Maximum number of rows read for a page. Votes share the database connection, and this many rows delay them by a few
 /// milliseconds.
@@ -42,8 +42,8 @@ enum Cursor {
     KeyEnds(Option<String>),
 }
 
-/// Returns the encoded page that begins at `cursor`, which is empty for the first page. `requester` and `identity` are the
-/// requesting node and its identity key. `roster` must be from the bundle that is active on disk.
+/// Returns the encoded page that begins at `cursor`, which is empty for the first page. `requester` and `identity` are
+/// the requesting node and its identity key. `roster` must be from the bundle that is active on disk.
 ///
 /// # Errors
 /// `BUNDLE_MISMATCH` while the roster does not list the requesting machine, because this node could still vote together
@@ -62,7 +62,11 @@ pub fn build_page(
     if store.state_sync()?.is_some_and(|own| !own.finished) {
         return Err(Reason::Learning.into());
     }
-    let cursor = if cursor.is_empty() { Cursor::Requests(None) } else { postcard::from_bytes(cursor).map_err(malformed_cursor)? };
+    let cursor = if cursor.is_empty() {
+        Cursor::Requests(None)
+    } else {
+        postcard::from_bytes(cursor).map_err(malformed_cursor)?
+    };
     let mut page = Page { time_ms: now.0, ..Page::default() };
     let next = read_section(store, cursor, rows, &mut page)?;
     page.next = next.as_ref().map(postcard::to_stdvec).transpose().map_err(|_| Reason::Bug)?;
@@ -76,12 +80,16 @@ fn malformed_cursor(_: impl Sized) -> Refusal {
 /// Fills a page from one section and returns the next cursor. A section ends with a page for which no row is left.
 fn read_section(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) -> Result<Option<Cursor>, Refusal> {
     use Cursor::{BoundRequests, Claims, Freezes, KeyEnds, Lifts, Lines, Names, Requests};
-    let request = |(tenant, id): (String, _)| Tenant::parse(&tenant).map(|tenant| (tenant, RequestId(id))).map_err(malformed_cursor);
+    let request = |(tenant, id): (String, _)| {
+        Tenant::parse(&tenant).map(|tenant| (tenant, RequestId(id))).map_err(malformed_cursor)
+    };
     Ok(Some(match cursor {
         Requests(after) => {
             let after = after.map(request).transpose()?;
             let rows = store.list_request_ids(after.as_ref().map(|(tenant, id)| (tenant, id)), limit)?;
-            let last = fill(&mut page.requests, rows, |row| Ok(commitments(store, row)?.map(|inherited| inherited.to_bytes())))?;
+            let last = fill(&mut page.requests, rows, |row| {
+                Ok(commitments(store, row)?.map(|inherited| inherited.to_bytes()))
+            })?;
             last.map_or(BoundRequests(None), |row| Requests(Some((row.tenant.to_string(), row.request.0))))
         }
         BoundRequests(after) => {
@@ -91,14 +99,20 @@ fn read_section(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) 
             last.map_or(Claims(None), |row| BoundRequests(Some((row.tenant.to_string(), row.request.0))))
         }
         Claims(after) => {
-            let after = after.map(|(exclusion_key, bucket, id, nth)| (Digest(exclusion_key), BucketId(Digest(bucket)), RequestId(id), nth));
-            let last = fill(&mut page.reservations, store.list_reservations(after, limit)?, |row| Ok(Some(reservation(row))))?;
+            let after = after.map(|(exclusion_key, bucket, id, nth)| {
+                (Digest(exclusion_key), BucketId(Digest(bucket)), RequestId(id), nth)
+            });
+            let last =
+                fill(&mut page.reservations, store.list_reservations(after, limit)?, |row| Ok(Some(reservation(row))))?;
             let last = last.map(|(bucket, voted)| reservation_key(bucket, &voted));
-            last.map_or(Lines(None), |(exclusion_key, bucket, id, nth)| Claims(Some((exclusion_key.0, bucket.0.0, id.0, nth))))
+            last.map_or(Lines(None), |(exclusion_key, bucket, id, nth)| {
+                Claims(Some((exclusion_key.0, bucket.0.0, id.0, nth)))
+            })
         }
         Lines(after) => {
             let rows = store.list_buckets(after.map(Digest).map(BucketId), limit)?;
-            fill(&mut page.buckets, rows, |row| Ok(Some(bucket(row))))?.map_or(Names(None), |row| Lines(Some(row.bucket.0.0)))
+            fill(&mut page.buckets, rows, |row| Ok(Some(bucket(row))))?
+                .map_or(Names(None), |row| Lines(Some(row.bucket.0.0)))
         }
         Names(after) => {
             let after = after.as_deref().map(KeyName::parse).transpose().map_err(malformed_cursor)?;
@@ -175,7 +189,8 @@ fn commitments(store: &dyn Store, row: &RequestIdRow) -> Result<Option<Inherited
     if inherited.objection.as_ref().is_some_and(|objection| objection.envelope.len() > OBJECTION_MAX_BYTES) {
         return Ok(Some(inherited.barred()));
     }
-    Ok((!row.refused || row.voted || last_vote.is_some() || has_verdicts || inherited.objection.is_some()).then_some(inherited))
+    Ok((!row.refused || row.voted || last_vote.is_some() || has_verdicts || inherited.objection.is_some())
+        .then_some(inherited))
 }
 
 fn reservation((bucket, voted): &(BucketId, VotedReservation)) -> Reservation {

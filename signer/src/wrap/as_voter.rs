@@ -3,9 +3,9 @@
 
 use super::{facts, spec_of};
 use crate::admit::VerifiedIntent;
-use crate::reservations::{HomeWork, decide_home};
 use crate::freeze::Freezes;
 use crate::kek::KekView;
+use crate::reservations::{HomeWork, decide_home};
 use tally_domain::key::KeyState;
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{HsmKeyRecord, KekNumber, Reason, Refusal, UnixMillis, WrapCall, WrapKind, WrapLabel};

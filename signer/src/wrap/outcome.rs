@@ -2,13 +2,13 @@
 
 use crate::admit::VerifiedIntent;
 use crate::boot::BootIdentity;
-use crate::reservations::HomeWork;
 use crate::freeze::unless_frozen;
 use crate::kek::request_ref;
 use crate::request::complete;
+use crate::reservations::HomeWork;
 use prost::Message as _;
 use tally_audit::event::{EventBody, Wrapped};
-use tally_domain::ports::store::{KekWrite, WriteBatch, Write};
+use tally_domain::ports::store::{KekWrite, Write, WriteBatch};
 use tally_domain::{
     Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
 };

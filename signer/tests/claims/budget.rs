@@ -5,7 +5,7 @@ use super::*;
 use proptest::prelude::*;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use tally_domain::reservation::{INTERVALS_MAX, BucketLedger, VotedReservation, horizon_ms};
+use tally_domain::reservation::{BucketLedger, INTERVALS_MAX, VotedReservation, horizon_ms};
 use tally_signer::reservations::placement::find_ranges;
 use tally_signer::reservations::{BucketSearch, FreeBudget};
 
@@ -118,7 +118,8 @@ fn gap_sampling_includes_the_longest_gaps_and_picks_the_rest_at_random() {
         let charge = charge(max, WINDOW, amount);
         let mut rng = StdRng::seed_from_u64(seed);
         let search = BucketSearch { charge: &charge, preferred: None, hints: &[] };
-        let view = FreeBudget::of(&ledger, &charge, NOW).view(&ledger, &claimant(9), &search, std::iter::empty(), &mut rng);
+        let view =
+            FreeBudget::of(&ledger, &charge, NOW).view(&ledger, &claimant(9), &search, std::iter::empty(), &mut rng);
         assert!(view.gaps().len() < 200);
         find_ranges(&charge, view.gaps(), None, &mut rng)
     };

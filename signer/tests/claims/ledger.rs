@@ -3,12 +3,19 @@
 
 use super::*;
 use proptest::prelude::*;
-use tally_domain::reservation::{RESERVATIONS_MAX, ReservationConflict, ISSUED_AT_TOLERANCE_MS, BucketLedger, VotedReservation, horizon_ms};
+use tally_domain::reservation::{
+    BucketLedger, ISSUED_AT_TOLERANCE_MS, RESERVATIONS_MAX, ReservationConflict, VotedReservation, horizon_ms,
+};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 
 const WINDOW: u64 = HOUR;
 
-fn vote(ledger: &mut BucketLedger, n: u8, reservation: &BucketReservation, at: UnixMillis) -> Result<(), ReservationConflict> {
+fn vote(
+    ledger: &mut BucketLedger,
+    n: u8,
+    reservation: &BucketReservation,
+    at: UnixMillis,
+) -> Result<(), ReservationConflict> {
     let voted = ledger.evaluate(&claimant(n), reservation, at)?;
     ledger.record(voted, reservation.window_ms());
     Ok(())
@@ -18,9 +25,11 @@ fn vote(ledger: &mut BucketLedger, n: u8, reservation: &BucketReservation, at: U
 fn unit_is_reserved_once_per_horizon_regardless_of_issue_order() {
     let (mine, theirs) = (reservation(10, WINDOW, &[(0, 4)]), reservation(10, WINDOW, &[(3, 6)]));
     let horizon = horizon_ms(WINDOW);
-    for (after, outcome) in
-        [(0, Err(ReservationConflict::Overlap(range(0, 4)))), (horizon - 1, Err(ReservationConflict::Overlap(range(0, 4)))), (horizon, Ok(()))]
-    {
+    for (after, outcome) in [
+        (0, Err(ReservationConflict::Overlap(range(0, 4)))),
+        (horizon - 1, Err(ReservationConflict::Overlap(range(0, 4)))),
+        (horizon, Ok(())),
+    ] {
         for at in [NOW.plus(after), NOW.minus(after)] {
             let mut ledger = BucketLedger::default();
             vote(&mut ledger, 1, &mine, NOW).unwrap();
@@ -38,7 +47,9 @@ fn adjacent_ranges_do_not_conflict_and_each_range_is_checked_separately() {
     vote(&mut ledger, 2, &reservation(10, WINDOW, &[(2, 5)]), NOW).unwrap();
     let result = ledger.evaluate(&claimant(3), &reservation(10, WINDOW, &[(6, 8)]), NOW);
     assert_eq!(result, Err(ReservationConflict::Overlap(range(5, 7))));
-    let around = |n, from, to| ledger.occupied_around(&claimant(n), &reservation(10, WINDOW, &[(from, to)]), NOW).collect::<Vec<_>>();
+    let around = |n, from, to| {
+        ledger.occupied_around(&claimant(n), &reservation(10, WINDOW, &[(from, to)]), NOW).collect::<Vec<_>>()
+    };
     assert_eq!(around(3, 6, 8), [range(5, 7), range(0, 2), range(2, 5)], "the conflicting range comes first");
     assert_eq!(around(2, 7, 8), [range(0, 2), range(5, 7)], "a request's own ranges are omitted");
 }
@@ -50,7 +61,11 @@ fn lowered_limit_counts_reservations_beyond_its_new_maximum() {
     vote(&mut ledger, 2, &reservation(50, WINDOW, &[(30, 34)]), NOW).unwrap();
     // A retry with another range. It counts once, because the request is signed once.
     vote(&mut ledger, 2, &reservation(50, WINDOW, &[(40, 44)]), NOW).unwrap();
-    for (max, to, outcome) in [(10, 6, Ok(())), (10, 7, Err(ReservationConflict::LimitLowered)), (8, 5, Err(ReservationConflict::LimitLowered))] {
+    for (max, to, outcome) in [
+        (10, 6, Ok(())),
+        (10, 7, Err(ReservationConflict::LimitLowered)),
+        (8, 5, Err(ReservationConflict::LimitLowered)),
+    ] {
         let result = ledger.evaluate(&claimant(3), &reservation(max, WINDOW, &[(4, to)]), NOW).map(|_| ());
         assert_eq!(result, outcome, "{max}");
     }
@@ -64,7 +79,8 @@ fn the_same_request_id_with_another_tenant_or_intent_is_another_claimant() {
     let mut ledger = BucketLedger::default();
     let reservation = reservation(10, WINDOW, &[(0, 4)]);
     vote(&mut ledger, 1, &reservation, NOW).unwrap();
-    let (acme, globex, request) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap(), claimant(1).request);
+    let (acme, globex, request) =
+        (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap(), claimant(1).request);
     for (tenant, intent) in [(&globex, 0), (&acme, 1)] {
         let other = Claimant::of_intent(tenant, request, &Digest([intent; 32]));
         assert_eq!(ledger.evaluate(&other, &reservation, NOW), Err(ReservationConflict::Overlap(range(0, 4))));
@@ -84,7 +100,10 @@ fn requests_for_the_same_one_time_payment_are_charged_its_largest_amount() {
     // expires.
     assert_eq!(ledger.own(&claimant(1)).map(|v| v.nth).collect::<Vec<_>>(), [1, 1, 1]);
     let late = NOW.plus(horizon_ms(WINDOW) + 6);
-    assert_eq!(vote(&mut ledger, 5, &reservation(10, WINDOW, &[(1, 2)]), late), Err(ReservationConflict::Overlap(range(1, 2))));
+    assert_eq!(
+        vote(&mut ledger, 5, &reservation(10, WINDOW, &[(1, 2)]), late),
+        Err(ReservationConflict::Overlap(range(1, 2)))
+    );
     vote(&mut ledger, 5, &reservation(10, WINDOW, &[(2, 6)]), late).unwrap();
 }
 

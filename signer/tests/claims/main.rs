@@ -1,4 +1,5 @@
-//! Tests the rules of limit reservations (`Reservations`), exhaustively where possible and with random inputs elsewhere.
+//! Tests the rules of limit reservations (`Reservations`), exhaustively where possible and with random inputs
+//! elsewhere.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,14 +9,14 @@
     reason = "tests fail loudly"
 )]
 
+mod budget;
 mod ledger;
 mod model;
 mod placement;
-mod budget;
+mod reference;
 mod roster_change;
 mod time;
 mod voter;
-mod reference;
 
 use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::*;

@@ -14,8 +14,8 @@
 
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::reservation::{CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS, BucketLedger, horizon_ms};
 use tally_domain::quorum::Tolerance;
+use tally_domain::reservation::{BucketLedger, CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS, horizon_ms};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 
 /// A scenario: a limit bucket and its requests, each with an amount and an issue time.
@@ -67,7 +67,13 @@ fn scenarios() -> Vec<Scenario> {
             ranges: 1,
             resent: &[],
         },
-        Scenario { name: "one sent again with more", max: 3, requests: concurrent(&[1, 2, 2]), ranges: 1, resent: &[1] },
+        Scenario {
+            name: "one sent again with more",
+            max: 3,
+            requests: concurrent(&[1, 2, 2]),
+            ranges: 1,
+            resent: &[1],
+        },
         Scenario {
             name: "one sent again later",
             max: 1,
@@ -122,7 +128,11 @@ fn i5_limits_hold_with_a_quorum_and_can_be_exceeded_with_one_vote_fewer() {
             let q = tolerance.votes_needed(cluster.voters);
             let name = scenario.name;
             assert!(!search.exceeded(cluster, q), "{name}: exceeded by {cluster:?} with {q} votes");
-            assert!(search.exceeded(cluster, q - 1), "{name}: holds in {cluster:?} with {} votes, so the search misses violations", q - 1);
+            assert!(
+                search.exceeded(cluster, q - 1),
+                "{name}: holds in {cluster:?} with {} votes, so the search misses violations",
+                q - 1
+            );
         }
     }
 }
@@ -166,7 +176,8 @@ impl<'a> Search<'a> {
         let restored = if cluster.restored == 0 { &[0][..] } else { &self.restored };
         self.tallies[honest].iter().any(|tally| {
             restored.iter().any(|of_restored| {
-                let certified = |reservation: usize| tally[reservation] + faulty + bit(*of_restored, reservation) >= votes;
+                let certified =
+                    |reservation: usize| tally[reservation] + faulty + bit(*of_restored, reservation) >= votes;
                 self.scenario.exceeds_limit(&self.candidates, certified)
             })
         })

@@ -6,9 +6,9 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use tally_domain::reservation::{INTERVALS_MAX, BucketLedger, VotedReservation};
+use tally_domain::reservation::{BucketLedger, INTERVALS_MAX, VotedReservation};
 use tally_signer::reservations::placement::{HINTS_MAX, find_ranges};
-use tally_signer::reservations::{Partition, BucketSearch, BudgetExhausted, FreeBudget, BudgetSearch};
+use tally_signer::reservations::{BucketSearch, BudgetExhausted, BudgetSearch, FreeBudget, Partition};
 
 /// Returns, for each unit of a small bucket, whether it is reserved.
 fn taken(max: u128, occupied: &[Interval]) -> Vec<bool> {
@@ -143,7 +143,9 @@ fn retry_reuses_its_ranges_until_there_is_a_conflict() {
     let mine = ledger(&[range(0, 20)], Some(&[range(500, 504), range(600, 606)]));
     assert_eq!(placed(&budget_search, &mine, 1), [range(500, 504), range(600, 606)]);
     assert_ne!(
-        placed_with_holds(&budget_search, &mine, &[range(503, 504)], 1).unwrap().unwrap().buckets()[0].intervals().len(),
+        placed_with_holds(&budget_search, &mine, &[range(503, 504)], 1).unwrap().unwrap().buckets()[0]
+            .intervals()
+            .len(),
         2
     );
     budget_search.note_taken(bucket(1), [range(605, 700)]);
@@ -179,7 +181,8 @@ fn voter_hints_beyond_the_maximum_are_ignored() {
 fn resent_payment_reuses_the_earlier_reservation_before_reserving_more() {
     let held = [range(40, 50), range(70, 75)];
     let before = VotedReservation { claimant: resent(ME, 3), nth: 1, intervals: held.to_vec(), first: NOW, last: NOW };
-    let other = VotedReservation { claimant: claimant(4), nth: 1, intervals: vec![range(75, 90)], first: NOW, last: NOW };
+    let other =
+        VotedReservation { claimant: claimant(4), nth: 1, intervals: vec![range(75, 90)], first: NOW, last: NOW };
     let ledger = BucketLedger::new(UnixMillis(0), vec![before, other]);
     let of = |amount, seed| placed(&BudgetSearch::new(&[charge(1_000, HOUR, amount)]), &ledger, seed);
     for seed in 0..20 {

@@ -4,7 +4,9 @@
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use tally_domain::reservation::{RESERVATIONS_MAX, ReservationConflict, BucketLedger, VotedReservation, prune_cutoff, horizon_ms};
+use tally_domain::reservation::{
+    BucketLedger, RESERVATIONS_MAX, ReservationConflict, VotedReservation, horizon_ms, prune_cutoff,
+};
 
 /// The reservations, in order of arrival.
 #[derive(Default)]
@@ -18,11 +20,21 @@ pub fn is_near(v: &VotedReservation, at: UnixMillis, horizon: u64) -> bool {
 }
 
 impl Reference {
-    fn others<'a>(&'a self, by: &'a Claimant, at: UnixMillis, window: u64) -> impl Iterator<Item = &'a VotedReservation> {
+    fn others<'a>(
+        &'a self,
+        by: &'a Claimant,
+        at: UnixMillis,
+        window: u64,
+    ) -> impl Iterator<Item = &'a VotedReservation> {
         self.voted.iter().filter(move |v| !v.claimant.is_same(by) && is_near(v, at, horizon_ms(window)))
     }
 
-    fn consider(&self, by: &Claimant, reservation: &BucketReservation, at: UnixMillis) -> Result<VotedReservation, ReservationConflict> {
+    fn consider(
+        &self,
+        by: &Claimant,
+        reservation: &BucketReservation,
+        at: UnixMillis,
+    ) -> Result<VotedReservation, ReservationConflict> {
         if at.0 < self.pruned_before + horizon_ms(reservation.window_ms()) {
             return Err(ReservationConflict::Pruned);
         }
@@ -32,7 +44,9 @@ impl Reference {
             return Err(ReservationConflict::Overlap(taken));
         }
         let is_beyond = ranges().any(|range| range.to() > reservation.max());
-        if is_beyond && self.held(by, at, reservation.window_ms()).saturating_add(reservation.amount()) > reservation.max() {
+        if is_beyond
+            && self.held(by, at, reservation.window_ms()).saturating_add(reservation.amount()) > reservation.max()
+        {
             return Err(ReservationConflict::LimitLowered);
         }
         let own: Vec<_> = self.voted.iter().filter(|v| v.claimant == *by).collect();
@@ -43,7 +57,13 @@ impl Reference {
             return Err(ReservationConflict::TooMany);
         }
         let nth = own.iter().map(|v| v.nth).max().unwrap_or(0) + 1;
-        Ok(VotedReservation { claimant: by.clone(), nth, intervals: reservation.intervals().to_vec(), first: at, last: at })
+        Ok(VotedReservation {
+            claimant: by.clone(),
+            nth,
+            intervals: reservation.intervals().to_vec(),
+            first: at,
+            last: at,
+        })
     }
 
     fn held(&self, by: &Claimant, at: UnixMillis, window: u64) -> u128 {
@@ -85,7 +105,8 @@ fn any_requests() -> impl Strategy<Value = Vec<Request>> {
     let ranges = proptest::collection::vec((gap, units), 1..4);
     let resent = prop::bool::weighted(0.2);
     let request = (elapsed_ms, skew, 0u8..90, resent, ranges);
-    let request = request.prop_map(|(elapsed_ms, skew, by, resent, ranges)| Request { elapsed_ms, skew, by, resent, ranges });
+    let request =
+        request.prop_map(|(elapsed_ms, skew, by, resent, ranges)| Request { elapsed_ms, skew, by, resent, ranges });
     proptest::collection::vec(request, 30..240)
 }
 

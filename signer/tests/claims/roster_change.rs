@@ -5,10 +5,10 @@
 
 mod model;
 
-use model::{QuorumSet, Joiner, MACHINES, Model, Set, has, members};
+use model::{Joiner, MACHINES, Model, QuorumSet, Set, has, members};
 use std::collections::BTreeSet;
 use tally_domain::dsse::SigningKey;
-use tally_domain::quorum::{RosterChange, Quorum, Tolerance, check_successor, quorum_without, sync_sources};
+use tally_domain::quorum::{Quorum, RosterChange, Tolerance, check_successor, quorum_without, sync_sources};
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use tally_domain::{ClusterId, NodeName};
 
@@ -90,7 +90,8 @@ fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<
     let all = quorums.iter().fold(0, |all, quorum| all | quorum.of);
     // Use as many malicious machines as each roster tolerates. A replaced machine and its replacement may both be
     // malicious.
-    let fits = |malicious: Set| quorums.iter().all(|quorum| (quorum.of & malicious).count_ones() <= malicious_max.into());
+    let fits =
+        |malicious: Set| quorums.iter().all(|quorum| (quorum.of & malicious).count_ones() <= malicious_max.into());
     let is_maximal = |malicious: &Set| fits(*malicious) && members(all & !malicious).all(|m| !fits(malicious | 1 << m));
     // Machines that the same bundles list are alike.
     let kind = |machine| quorums.iter().map(|quorum| has(quorum.of, machine)).collect::<Vec<_>>();

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use std::collections::BTreeSet;
-use tally_domain::reservation::{ISSUED_AT_TOLERANCE_MS, BucketLedger};
 use tally_domain::quorum::Tolerance;
+use tally_domain::reservation::{BucketLedger, ISSUED_AT_TOLERANCE_MS};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_signer::reservations::voter::check;
 

@@ -1,7 +1,7 @@
 //! Tests the checks that a voter applies to reservations before it consults its stored ones.
 
 use super::*;
-use tally_domain::reservation::{BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, BUCKETS_MAX};
+use tally_domain::reservation::{BUCKETS_MAX, BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
 use tally_signer::reservations::ReservationError;
 use tally_signer::reservations::voter::check;
 
@@ -14,7 +14,10 @@ fn two_charges() -> Vec<Charge> {
 
 fn two_reservations() -> Vec<BucketReservation> {
     let [a, b] = two_charges().try_into().unwrap();
-    vec![BucketReservation::new(&a, vec![range(0, 5)]).unwrap(), BucketReservation::new(&b, vec![range(7, 10)]).unwrap()]
+    vec![
+        BucketReservation::new(&a, vec![range(0, 5)]).unwrap(),
+        BucketReservation::new(&b, vec![range(7, 10)]).unwrap(),
+    ]
 }
 
 #[test]
@@ -37,7 +40,11 @@ fn reservation_must_match_the_locally_computed_amount_bucket_and_window() {
     let mine = charge(100, HOUR, 5);
     for theirs in [charge(101, HOUR, 5), charge(100, HOUR + 1, 5), charge(100, HOUR, 4), charge(100, HOUR, 6)] {
         let reservation = BucketReservation::new(&theirs, vec![range(0, theirs.amount)]).unwrap();
-        assert_eq!(check(std::slice::from_ref(&mine), Some(&reservations(NOW, &[reservation])), NOW), differs, "{theirs:?}");
+        assert_eq!(
+            check(std::slice::from_ref(&mine), Some(&reservations(NOW, &[reservation])), NOW),
+            differs,
+            "{theirs:?}"
+        );
     }
 }
 
@@ -55,13 +62,17 @@ fn reservation_issue_time_must_be_within_the_clock_tolerance() {
     let skewed = check(&two_charges(), Some(&reservations(NOW.plus(24 * HOUR), &two_reservations())), NOW).unwrap_err();
     let refusal = Refusal::from(skewed);
     assert_eq!(refusal.reason, Reason::ClockSkew);
-    assert_eq!(refusal.metadata["detail"], "the timestamp of the limit reservations is 1 day away from this node's clock");
+    assert_eq!(
+        refusal.metadata["detail"],
+        "the timestamp of the limit reservations is 1 day away from this node's clock"
+    );
 }
 
 #[test]
 fn ranges_must_be_sorted_disjoint_within_the_bucket_and_sum_to_the_amount() {
     let new = |amount, ranges: &[(u128, u128)]| {
-        BucketReservation::new(&charge(100, HOUR, amount), ranges.iter().map(|(a, b)| range(*a, *b)).collect()).map(|_| ())
+        BucketReservation::new(&charge(100, HOUR, amount), ranges.iter().map(|(a, b)| range(*a, *b)).collect())
+            .map(|_| ())
     };
     assert_eq!(new(5, &[(0, 2), (3, 6)]), Ok(()));
     assert_eq!(new(1, &[(99, 100)]), Ok(()));

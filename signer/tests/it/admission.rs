@@ -6,7 +6,7 @@ use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::{admit_create, check_sign_times, verify_intent, subject, verdict};
+use tally_signer::admit::{admit_create, check_sign_times, subject, verdict, verify_intent};
 use tally_signer::freeze::Freezes;
 
 fn reason(w: &World, change: impl FnOnce(&mut Intent)) -> Reason {

@@ -7,11 +7,11 @@ use tally_domain::key::KeyState;
 use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, Write};
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
 use tally_domain::*;
-use tally_signer::admit::{self, VerifiedIntent, Permit, verify_intent};
-use tally_signer::approval::{ApprovalState, ApprovalQuery, verdict_batch};
-use tally_signer::reservations::{SessionBinding, attach_reservations, vote_body};
-use tally_signer::freeze::Freezes;
+use tally_signer::admit::{self, Permit, VerifiedIntent, verify_intent};
+use tally_signer::approval::{ApprovalQuery, ApprovalState, verdict_batch};
 use tally_signer::evaluate::{ApprovalInput, KeyView, evaluate};
+use tally_signer::freeze::Freezes;
+use tally_signer::reservations::{SessionBinding, attach_reservations, vote_body};
 
 const HOUR: u64 = 60 * MINUTE;
 
@@ -113,7 +113,11 @@ fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
             Approval { summary_digest: other, ..good("bob") }.sign(&approver_key("bob")),
             ApprovalMismatch,
         ),
-        ("under another bundle", Approval { bundle: other, ..good("bob") }.sign(&approver_key("bob")), ApprovalMismatch),
+        (
+            "under another bundle",
+            Approval { bundle: other, ..good("bob") }.sign(&approver_key("bob")),
+            ApprovalMismatch,
+        ),
         (
             "of another request",
             Approval { request_id: RequestId([7; 16]), ..good("bob") }.sign(&approver_key("bob")),

@@ -7,7 +7,7 @@ use tally_domain::ports::store::Write;
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::*;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::reservations::{BadVote, Ballot, SessionBinding, BallotError, vote, vote_body};
+use tally_signer::reservations::{BadVote, Ballot, BallotError, SessionBinding, vote, vote_body};
 
 fn body(w: &World) -> VoteBody {
     let permit = w.admit(&w.note()).unwrap();

@@ -10,8 +10,8 @@ use tally_domain::restored::{Acceptance, LastLogEntry, Start};
 use tally_domain::{Digest, Incarnation};
 use tally_signer::boot::BootIdentity;
 use tally_signer::fence::{
-    CurrentState, FenceReason, HeartbeatContent, HeartbeatVerdict, PeerRecord, LostState, ConsistencyProof, SignedState, find_lost_state,
-    may_resume,
+    ConsistencyProof, CurrentState, FenceReason, HeartbeatContent, HeartbeatVerdict, LostState, PeerRecord,
+    SignedState, find_lost_state, may_resume,
 };
 
 fn leaves(n: u64, of: &str) -> Vec<Digest> {
@@ -43,7 +43,13 @@ impl Peer {
         Self { record, head: PeerHead { size: log.size, root: log.root, fenced: false }, last: boot.incarnation }
     }
 
-    fn evaluate(&self, w: &World, boot: &BootIdentity, leaves: &[Digest], proof: Option<ConsistencyProof>) -> HeartbeatVerdict {
+    fn evaluate(
+        &self,
+        w: &World,
+        boot: &BootIdentity,
+        leaves: &[Digest],
+        proof: Option<ConsistencyProof>,
+    ) -> HeartbeatVerdict {
         self.evaluate_with_starts(w, boot, &[], leaves, proof)
     }
 
@@ -106,7 +112,10 @@ fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_
     // A restored node restarts until its incarnation exceeds any that the peer has seen. Its list of earlier starts
     // exposes it.
     let (eighth, restored) = (w.started(0, 8, 99), w.started(0, 6, 98).start());
-    assert_eq!(peer.evaluate_with_starts(&w, &eighth, &[restored], &log, None), HeartbeatVerdict::Fence(FenceReason::EarlierStart));
+    assert_eq!(
+        peer.evaluate_with_starts(&w, &eighth, &[restored], &log, None),
+        HeartbeatVerdict::Fence(FenceReason::EarlierStart)
+    );
     // State from a release that stored only incarnation numbers.
     let old = Peer { record: PeerRecord::default(), ..peer };
     assert_eq!(old.evaluate(&w, &seventh, &log, None), HeartbeatVerdict::Consistent);
@@ -168,7 +177,8 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     };
     assert_ne!(forged.checkpoint, signed.checkpoint);
     assert_eq!(own(&sixth, &log_[..3], &forged), None);
-    let stolen = SignedState { entry: Some(LastLogEntry { index: 99, hash: log_[0] }.sign(peer.key(), fifth.cert())), ..forged };
+    let stolen =
+        SignedState { entry: Some(LastLogEntry { index: 99, hash: log_[0] }.sign(peer.key(), fifth.cert())), ..forged };
     assert_eq!(own(&sixth, &log_[..3], &stolen), None);
 }
 

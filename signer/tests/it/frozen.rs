@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::freeze::{FreezeSpec, IN_FORCE_MAX, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
 use tally_signer::admit::{admit_create, admit_sign, verify_intent};
@@ -164,7 +164,10 @@ fn freeze_request_passes_the_usual_admission_checks() {
         assert_eq!(refusal.reason, Reason::KeyNotFound);
     }
     let verified = verify_intent(&w.bundle, w.sign_intent(&freeze_intent(&w, &Scope::All))).unwrap();
-    assert!(admit_freeze(verified, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "a cluster freeze needs no key owner");
+    assert!(
+        admit_freeze(verified, None, &w.boots[0].node, &w.bundle, NOW).is_ok(),
+        "a cluster freeze needs no key owner"
+    );
 }
 
 #[test]
@@ -243,7 +246,9 @@ fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     freezes.note(first.clone());
     freezes.note(second);
     assert_eq!(freezes.check(&key), Ok(()));
-    assert!(freezes.is_lifted(&first.name()) && freezes.contains(&first.name()) && freezes.scope(&first.name()).is_none());
+    assert!(
+        freezes.is_lifted(&first.name()) && freezes.contains(&first.name()) && freezes.scope(&first.name()).is_none()
+    );
     freezes.note(frozen(&w, 1, 9, &notes()));
     assert!(freezes.check(&key).is_err());
 }

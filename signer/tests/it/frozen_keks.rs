@@ -1,15 +1,17 @@
 //! A frozen KEK cannot wrap, unwrap or be changed, whether on a client's request or on a schedule.
 
-use crate::frozen::{frozen, freezes_of, notes};
+use crate::frozen::{freezes_of, frozen, notes};
 use crate::keks::*;
 use crate::world::*;
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{KekId, GeneratedKek, KeyCheckValue};
-use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
+use tally_domain::ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::*;
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{admit_create_hsm, register_name_batch};
-use tally_signer::kek::{PlannedKekChange, KekView, KekPlan, admit_change_kek, destroy_batch, new_version, with_first_version};
+use tally_signer::kek::{
+    KekPlan, KekView, PlannedKekChange, admit_change_kek, destroy_batch, new_version, with_first_version,
+};
 use tally_signer::request::Permit;
 use tally_signer::wrap::{AttachedData, WrapOperation, admit_wrap};
 
@@ -30,7 +32,12 @@ fn call(
 }
 
 /// Requests a change of a KEK whose version 1 is in `state`.
-fn change(w: &World, change: KekChange, state: KekState, freezes: &Freezes) -> Result<Permit<PlannedKekChange>, Refusal> {
+fn change(
+    w: &World,
+    change: KekChange,
+    state: KekState,
+    freezes: &Freezes,
+) -> Result<Permit<PlannedKekChange>, Refusal> {
     let (record, versions) = (vault(), [version(1, state)]);
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
     let intent = change_intent(w, &KekSpec::Change(change));
@@ -83,7 +90,10 @@ fn every_use_or_change_of_a_frozen_kek_is_refused_before_policy_evaluation() {
         assert_eq!(reason(call(&w, &wrap_intent(&w, long), attached, None, &active)), Reason::Frozen);
         // A repeated request does not return its plaintext again.
         let with_plaintext = wrap_intent(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
-        assert_eq!(reason(call(&w, &with_plaintext, AttachedData::Nothing, Some(&blob(label(1))), &active)), Reason::Frozen);
+        assert_eq!(
+            reason(call(&w, &with_plaintext, AttachedData::Nothing, Some(&blob(label(1))), &active)),
+            Reason::Frozen
+        );
         for (operation, state) in changes() {
             assert_eq!(reason(change(&w, operation, state, &active)), Reason::Frozen, "{operation:?}");
         }
@@ -119,7 +129,9 @@ fn no_write_batch_of_a_frozen_kek_is_committed() {
     for (operation, state) in changes() {
         let permit = change(&w, operation, state, &none).unwrap().start_uncharged().unwrap();
         assert_guarded(&match permit.operation().plan {
-            KekPlan::Generate(number) => permit.batch(&new_version(number, KekId([3; 16]), &made, NOW), None, boot, NOW),
+            KekPlan::Generate(number) => {
+                permit.batch(&new_version(number, KekId([3; 16]), &made, NOW), None, boot, NOW)
+            }
             KekPlan::Replicate(version) => permit.batch(&version, None, boot, NOW),
             KekPlan::Transition { from, to, .. } => permit.batch(&KekVersion { state: to, ..from }, None, boot, NOW),
         });

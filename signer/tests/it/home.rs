@@ -1,24 +1,25 @@
 //! Tests work that a home node does alone under a velocity limit. It needs limit clearance, clearance needs a quorum,
 //! and its votes cannot pass for those of a threshold session.
 
-use crate::keks::{verified, vault, wrap_intent};
+use crate::keks::{vault, verified, wrap_intent};
 use crate::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::boot::SignedMessage;
-use tally_domain::reservation::CERTIFICATE_TTL_MS;
 use tally_domain::evidence::{Contradiction, prove};
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::Write;
+use tally_domain::reservation::CERTIFICATE_TTL_MS;
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
 use tally_policy::PolicyAction;
 use tally_signer::admit::verify_intent;
-use tally_signer::reservations::{
-    Ballot, SessionBinding, HomeBallot, HomeReservation, HomeWork, ReservationError, BallotError, check_vote_request, decide_home, vote_body,
-};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
 use tally_signer::request::Permit;
+use tally_signer::reservations::{
+    Ballot, BallotError, HomeBallot, HomeReservation, HomeWork, ReservationError, SessionBinding, check_vote_request,
+    decide_home, vote_body,
+};
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter};
 
 const LIMITS: &str = r#"
@@ -101,7 +102,9 @@ fn limited_operation_requires_a_quorum_of_votes() {
     let [Write::Release { attempt, partial, certificate }] = batch.writes.as_slice() else { panic!("{batch:?}") };
     assert_eq!((attempt.request, attempt.attempt, &partial[..]), (body.request_id, Attempt(1), &body.digest.0[..]));
     assert_eq!(*certificate, prost::Message::encode_to_vec(certified.certificate()));
-    let EventBody::Certified { certificate } = Event::from_entry(&batch.log_entries[0]).unwrap().body else { panic!("{batch:?}") };
+    let EventBody::Certified { certificate } = Event::from_entry(&batch.log_entries[0]).unwrap().body else {
+        panic!("{batch:?}")
+    };
     assert_eq!(&certificate, certified.certificate());
     assert!(permit(&w, 1).start(certified.into_clearance()).is_ok());
 }
@@ -179,7 +182,8 @@ fn voter_recomputes_the_vote_and_grants_it_only_to_the_home_node() {
 fn session_vote(w: &World, signers: &[usize]) -> VoteBody {
     let home = permit(w, 1);
     let permit = w.admit_charged(&w.note(), home.work().charges()).unwrap();
-    let reserved = tally_signer::reservations::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
+    let reserved =
+        tally_signer::reservations::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
     let (nonce, session) = (Digest([1; 32]), Digest([2; 32]));
     let signers = signers.iter().map(|i| name(*i)).collect();
     vote_body(&reserved, &SessionBinding { attempt: Attempt(1), signers, nonce, session })

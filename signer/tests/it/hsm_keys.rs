@@ -12,7 +12,7 @@ use tally_signer::admit::verify_intent;
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
 use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
-use tally_signer::request::{Permit, ClearedPermit};
+use tally_signer::request::{ClearedPermit, Permit};
 
 fn record(key: &str, purpose: Purpose, public_key: PublicKey) -> HsmKeyRecord {
     HsmKeyRecord {
@@ -91,8 +91,8 @@ fn hsm_key_admission_fails_with_the_same_reasons_as_for_a_threshold_key() {
     assert_eq!(with_key(&w, |r| r.name = KeyName::parse("another").unwrap()), Reason::KeyNotFound);
     assert_eq!(with_key(&w, |r| r.purpose = Purpose::Raw), Reason::KeyPurpose);
     let verified = verify_intent(&w.bundle, w.sign_intent(&note(&w))).unwrap();
-    let pending =
-        admit_hsm_sign(verified, (&jwt(), KeyState::Pending), &name(0), &Freezes::default(), &w.bundle, NOW).unwrap_err();
+    let pending = admit_hsm_sign(verified, (&jwt(), KeyState::Pending), &name(0), &Freezes::default(), &w.bundle, NOW)
+        .unwrap_err();
     assert_eq!(pending.reason, Reason::KeyNotActive);
 }
 

@@ -3,7 +3,7 @@
 use crate::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{KekId, GeneratedKek, KeyCheckValue};
+use tally_domain::ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
 use tally_domain::ports::store::{KekWrite, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, commitment};
@@ -11,7 +11,7 @@ use tally_domain::*;
 use tally_signer::admit::{VerifiedIntent, verify_intent};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
-use tally_signer::kek::{PlannedKekChange, KekView, KekPlan, admit_change_kek, destroy_batch, new_version};
+use tally_signer::kek::{KekPlan, KekView, PlannedKekChange, admit_change_kek, destroy_batch, new_version};
 use tally_signer::request::Permit;
 use tally_signer::wrap::{AttachedData, Job, WrapInProgress, WrapOperation, admit_wrap, describe};
 
@@ -59,7 +59,12 @@ pub fn verified(w: &World, intent: &Intent) -> VerifiedIntent {
     verify_intent(&w.bundle, w.sign_intent(intent)).unwrap()
 }
 
-fn admit(w: &World, intent: &Intent, versions: &[KekVersion], attached: AttachedData) -> Result<Permit<WrapOperation>, Refusal> {
+fn admit(
+    w: &World,
+    intent: &Intent,
+    versions: &[KekVersion],
+    attached: AttachedData,
+) -> Result<Permit<WrapOperation>, Refusal> {
     let (record, freezes) = (vault(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
     admit_wrap(verified(w, intent), kek, attached, None, &name(0), &w.bundle, NOW)
@@ -153,14 +158,18 @@ fn kek_admission_fails_with_the_same_reasons_as_signing() {
 fn newest_enabled_version_wraps_and_any_enabled_version_unwraps() {
     let w = World::new();
     let pending = KekState::PendingDestruction { at: NOW };
-    let number =
-        |versions: &[KekVersion], wanted| match admit(&w, &wrap_intent(&w, generate(wanted)), versions, AttachedData::Nothing) {
-            Ok(permit) => match started(permit) {
-                (Job::Generate { bytes: 32, params: under, plaintext: false }, _) => Ok(under.kek.0[0]),
-                _ => panic!("another job"),
-            },
-            Err(refusal) => Err(refusal.reason),
-        };
+    let number = |versions: &[KekVersion], wanted| match admit(
+        &w,
+        &wrap_intent(&w, generate(wanted)),
+        versions,
+        AttachedData::Nothing,
+    ) {
+        Ok(permit) => match started(permit) {
+            (Job::Generate { bytes: 32, params: under, plaintext: false }, _) => Ok(under.kek.0[0]),
+            _ => panic!("another job"),
+        },
+        Err(refusal) => Err(refusal.reason),
+    };
     let opens = |versions: &[KekVersion], n| unwrap_blob(&w, versions, blob(label(n))).map(drop).map_err(|r| r.reason);
     assert_eq!(number(&two_versions(), None), Ok(2));
     assert_eq!(number(&two_versions(), Some(1)), Ok(1));
@@ -216,7 +225,10 @@ fn detached_payload_must_match_the_intent() {
     assert_eq!(with(AttachedData::Wrapped(blob(label(1)))), Reason::Malformed);
     let unwrap = wrap_intent(&w, WrapCall::Unwrap { blob: Digest([1; 32]) });
     assert_eq!(reason(admit(&w, &unwrap, &two_versions(), AttachedData::Wrapped(blob(label(1))))), Reason::Malformed);
-    assert_eq!(reason(admit(&w, &wrap_intent(&w, generate(None)), &two_versions(), wrapping(&[9; 32]).1)), Reason::Malformed);
+    assert_eq!(
+        reason(admit(&w, &wrap_intent(&w, generate(None)), &two_versions(), wrapping(&[9; 32]).1)),
+        Reason::Malformed
+    );
 
     for length in [0, PLAINTEXT_MAX_BYTES + 1] {
         let (call, attached) = wrapping(&vec![1; length]);
@@ -279,7 +291,9 @@ fn retry_returns_the_plaintext_data_key_only_if_still_permitted() {
         let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &Freezes::default() };
         admit_wrap(verified(&w, &intent), kek, AttachedData::Nothing, Some(before), &name(0), &w.bundle, now)
     };
-    let (Job::Decrypt { params: under, .. }, _) = started(again(&two_versions(), &before, NOW).unwrap()) else { panic!("another job") };
+    let (Job::Decrypt { params: under, .. }, _) = started(again(&two_versions(), &before, NOW).unwrap()) else {
+        panic!("another job")
+    };
     assert_eq!(under.kek, KekId([1; 16]));
     assert_eq!(reason(again(&two_versions(), &before, intent.expires_at.plus(MINUTE))), Reason::Expired);
     let off = [version(1, KekState::Disabled), version(2, KekState::Enabled)];
@@ -303,7 +317,9 @@ pub fn change_intent(w: &World, spec: &KekSpec) -> Intent {
 fn kek_changes_respect_version_states_and_the_minimum_delay() {
     let w = World::new();
     let n = KekNumber(1);
-    let KekPlan::Generate(next) = change(&w, KekChange::Rotate, &two_versions()).unwrap().operation().plan else { panic!("no rotation") };
+    let KekPlan::Generate(next) = change(&w, KekChange::Rotate, &two_versions()).unwrap().operation().plan else {
+        panic!("no rotation")
+    };
     assert_eq!(next, KekNumber(3));
     let to = |c, state| match change(&w, c, &[version(1, state)]).map(|p| p.operation().plan) {
         Ok(KekPlan::Transition { to, .. }) => Ok(to),
@@ -347,7 +363,8 @@ fn kek_version_is_destroyed_in_two_steps_and_never_early() {
     let w = World::new();
     let kek = KeyName::parse("vault").unwrap();
     let pending = version(1, KekState::PendingDestruction { at: NOW });
-    let end = |version: &KekVersion, event, now| destroy_batch(&kek, version, event, &w.boots[0], now).map(|(_, v)| v.state);
+    let end =
+        |version: &KekVersion, event, now| destroy_batch(&kek, version, event, &w.boots[0], now).map(|(_, v)| v.state);
     assert_eq!(end(&pending, KekEvent::Destroying, NOW.minus(1)), None);
     assert_eq!(end(&pending, KekEvent::Destroyed, NOW), None);
     assert_eq!(end(&pending, KekEvent::Destroying, NOW), Some(KekState::Destroying));

@@ -3,15 +3,16 @@
 
 use crate::world::*;
 use tally_domain::boot::SignedMessage;
-use tally_domain::reservation::{CERTIFICATE_TTL_MS, Claimant, BucketLedger};
 use tally_domain::dsse::Envelope;
 use tally_domain::evidence::{Contradiction, NoProof, prove};
 use tally_domain::ports::store::Write;
+use tally_domain::reservation::{BucketLedger, CERTIFICATE_TTL_MS, Claimant};
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
 use tally_signer::admit::Permit;
 use tally_signer::reservations::{
-    Ballot, SessionBinding, NonSignerVote, ReservationError, BallotError, attach_reservations, check_vote_request, find_conflict, vote, vote_body,
+    Ballot, BallotError, NonSignerVote, ReservationError, SessionBinding, attach_reservations, check_vote_request,
+    find_conflict, vote, vote_body,
 };
 
 fn charge() -> Charge {
@@ -111,7 +112,7 @@ fn vote_write_batch_starts_with_the_reservations() {
     let w = World::new();
     let body = body(&w, 1, 0);
     let (_, batch) = vote(&body, &w.boots[0], NOW);
-    let [Write::ReserveBudget {  claimant, reservations, .. }, Write::Vote { .. }] = batch.writes.as_slice() else {
+    let [Write::ReserveBudget { claimant, reservations, .. }, Write::Vote { .. }] = batch.writes.as_slice() else {
         panic!("{:?}", batch.writes)
     };
     assert_eq!((claimant.request, reservations), (RequestId([1; 16]), &at(0, NOW)));
@@ -207,7 +208,11 @@ fn two_votes_for_one_limit_unit_prove_double_voting() {
     let another_time = VoteBody { nonce_binding: Digest([5; 32]), ..mine.clone() };
     let attempt = Contradiction::Attempt { request: requests[0], attempt: Attempt(2) };
     assert_eq!(prove(&vote_by(&w, 0, &mine), &vote_by(&w, 0, &another_time), roster), Ok((name(0), attempt)));
-    assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_time), roster), Err(NoProof::NoContradiction), "outside S");
+    assert_eq!(
+        prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_time), roster),
+        Err(NoProof::NoContradiction),
+        "outside S"
+    );
     let another_intent = VoteBody { attempt: Attempt(3), intent_digest: Digest([6; 32]), ..mine.clone() };
     let request = Contradiction::Request { request: requests[0] };
     assert_eq!(prove(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &another_intent), roster), Ok((name(2), request)));

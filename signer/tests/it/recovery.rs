@@ -4,8 +4,8 @@ use crate::world::*;
 use tally_domain::boot::SignedMessage;
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::*;
-use tally_signer::reservations::{SessionBinding, vote_body};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport, RecoveryAction, next_action, proves_abandoned};
+use tally_signer::reservations::{SessionBinding, vote_body};
 
 fn vote(w: &World, attempt: u32, signers: &[usize]) -> VoteBody {
     let permit = w.admit(&w.note()).unwrap();

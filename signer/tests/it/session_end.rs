@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
-use tally_domain::ports::store::{BanRow, WriteBatch, Write};
+use tally_domain::ports::store::{BanRow, Write, WriteBatch};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
-use tally_signer::session::{self, SessionExit, Failure};
+use tally_signer::session::{self, Failure, SessionExit};
 
 #[derive(Default)]
 struct FullDisk {

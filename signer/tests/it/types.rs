@@ -1,12 +1,12 @@
 //! Types enforce the order of the steps of signing: no intermediate state can be forged, copied or skipped. The
 //! compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
-use tally_signer::reservations::CertifiedVote;
-use tally_signer::hsm_sign::{HsmSignResult, HsmSignRequest};
+use tally_signer::hsm_sign::{HsmSignRequest, HsmSignResult};
 use tally_signer::release::{ReleasedPartial, UnreleasedPartial};
-use tally_signer::request::{Permit, ClearedPermit};
+use tally_signer::request::{ClearedPermit, Permit};
+use tally_signer::reservations::CertifiedVote;
 use tally_signer::sign_session::SignSession;
-use tally_signer::wrap::{Job, WrapOutcome, WrapInProgress, WrapOperation};
+use tally_signer::wrap::{Job, WrapInProgress, WrapOperation, WrapOutcome};
 
 /// `probe` is ambiguous, and so does not compile, for a type that has the trait.
 trait Probe<Case> {

@@ -2,7 +2,7 @@
 
 use crate::world::*;
 use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
-use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::*;
 use tally_signer::admit::verify_intent;
 use tally_signer::evaluate::{ApprovalInput, KeyView, evaluate};
@@ -67,7 +67,10 @@ fn malformed_or_untimely_veto_is_refused() {
 #[test]
 fn write_batch_first_checks_that_its_bundle_is_still_active() {
     let digest = Digest::of(b"bundle");
-    let batch = while_bundle_active(WriteBatch { writes: vec![Write::Incarnation(Incarnation(1))], log_entries: vec![] }, digest);
+    let batch = while_bundle_active(
+        WriteBatch { writes: vec![Write::Incarnation(Incarnation(1))], log_entries: vec![] },
+        digest,
+    );
     let expected = Write::Bundle(BundleWrite::StillActive { digest });
     assert_eq!(batch.writes, [expected, Write::Incarnation(Incarnation(1))]);
 }

@@ -21,7 +21,9 @@ fn one_node_with_the_keys_of_former_nodes_cannot_unfreeze() {
         let unfreeze = Unfreeze { cluster: roster.cluster.clone(), intent: Digest([intent; 32]), lifts };
         let messages = signers.iter().map(|i| unfreeze.sign(world.boots[*i].key(), world.boots[*i].cert())).collect();
         let certificate = UnfreezeCertificate { votes: messages };
-        vouchers.verify(&roster, &name(from), &certificate.votes, |r| certificate.verify(r)).map(|unfreeze| unfreeze.is_some())
+        vouchers
+            .verify(&roster, &name(from), &certificate.votes, |r| certificate.verify(r))
+            .map(|unfreeze| unfreeze.is_some())
     };
     assert_eq!([sent(1, &[1, 2], 0), sent(1, &[0, 1, 2], 0)], [Ok(false); 2]);
     assert_eq!(sent(2, &[1, 2], 1), Ok(false), "another certificate's sender does not count");

@@ -11,8 +11,8 @@ use tally_mpc::Signature;
 use tally_policy::Bundle;
 use tally_signer::admit::{self, Permit, SignRequest};
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::reservations::{ReservedPermit, attach_reservations};
 use tally_signer::freeze::Freezes;
+use tally_signer::reservations::{ReservedPermit, attach_reservations};
 
 /// 2026-11-21T22:01:00Z.
 pub const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
@@ -292,7 +292,9 @@ impl World {
     }
 
     pub fn certificate(&self, body: &VoteBody, voters: &[usize]) -> QuorumCertificate {
-        QuorumCertificate { votes: voters.iter().map(|i| body.sign(self.boots[*i].key(), self.boots[*i].cert())).collect() }
+        QuorumCertificate {
+            votes: voters.iter().map(|i| body.sign(self.boots[*i].key(), self.boots[*i].cert())).collect(),
+        }
     }
 }
 
@@ -307,7 +309,8 @@ fn boot(identity: &SigningKey, i: usize, incarnation: u64) -> BootIdentity {
 }
 
 fn boot_with(identity: &SigningKey, i: usize, incarnation: u64, seed: &[u8; 32]) -> BootIdentity {
-    let uncertified = UncertifiedBootKey::new(ClusterId::parse("test").unwrap(), name(i), Incarnation(incarnation), seed);
+    let uncertified =
+        UncertifiedBootKey::new(ClusterId::parse("test").unwrap(), name(i), Incarnation(incarnation), seed);
     let signature = identity.sign(&uncertified.to_sign());
     uncertified.certify(identity.verifying_key().to_string(), signature)
 }

@@ -1,7 +1,7 @@
 //! The three entry points of a PKCS#11 module, each forwarded to Kryoptic.
 //!
-//! The published crate `kryoptic` links the system's OpenSSL only, which is too old on long-lived distributions; this one
-//! links an OpenSSL of its own.
+//! The published crate `kryoptic` links the system's OpenSSL only, which is too old on long-lived distributions; this
+//! one links an OpenSSL of its own.
 #![expect(unsafe_code, reason = "a PKCS#11 module is found by the names of its C functions")]
 
 use kryoptic_lib::fns::general::{fn_get_function_list, fn_get_interface, fn_get_interface_list};

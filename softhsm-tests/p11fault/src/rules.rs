@@ -48,7 +48,8 @@ struct Rule {
     count: Option<u64>,
 }
 
-/// Returns the fault for this call, if any, and the version of the rules file. `has_output` is whether the call has output.
+/// Returns the fault for this call, if any, and the version of the rules file. `has_output` is whether the call has
+/// output.
 pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
     let mut rules = RULES.lock().unwrap_or_else(PoisonError::into_inner);
     let now = version();

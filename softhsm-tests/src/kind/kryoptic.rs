@@ -27,7 +27,8 @@ impl Kind for Kryoptic {
     const DEVIATIONS: &'static [Deviation] = &[Deviation {
         set: "aes_wrap",
         tests: &[22..=22, 64..=64, 119..=119],
-        why: "no bytes at all unwrap to a generic secret of no bytes; a blob's length is checked here before it is unwrapped",
+        why: "no bytes at all unwrap to a generic secret of no bytes; a blob's length is checked here before it is \
+             unwrapped",
     }];
     const ENV: &'static str = "KRYOPTIC_CONF";
 

@@ -21,8 +21,8 @@ impl Kind for SoftHsm {
         Deviation {
             set: "aes_wrap",
             tests: &[21..=21, 63..=63, 118..=118],
-            why: "a key of 20 bytes is padded with zeros and wrapped, though KW is for multiples of 8; only keys of 32 bytes \
-                  are wrapped here",
+            why: "a key of 20 bytes is padded with zeros and wrapped, though KW is for multiples of 8; only keys of \
+                 32 bytes are wrapped here",
         },
         Deviation {
             set: "hmac_sha256",

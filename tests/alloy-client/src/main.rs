@@ -1,6 +1,8 @@
-//! Pays with an ERC-20 token from alloy, as if the key were on this machine: `Web3Signer` is given Tigertally's JSON-RPC endpoint.
+//! Pays with an ERC-20 token from alloy, as if the key were on this machine: `Web3Signer` is given Tigertally's
+//! JSON-RPC endpoint.
 //!
-//! Usage: `alloy-client CERTIFICATES SIGNER CHAIN TOKEN TO AMOUNT`; see `clients/examples/ethers/pay.mjs`, which takes and prints the same.
+//! Usage: `alloy-client CERTIFICATES SIGNER CHAIN TOKEN TO AMOUNT`; see `clients/examples/ethers/pay.mjs`, which takes
+//! and prints the same.
 
 use alloy_network::{Ethereum, TransactionBuilder as _};
 use alloy_primitives::{Address, U256};

@@ -2,11 +2,11 @@
 
 use super::rebuild::serve;
 use super::start;
-use crate::harness::cards::{self, CANARY, hybrid, create_domain, nth_card, reveal, spec, tokenize};
+use crate::harness::cards::{self, CANARY, create_domain, hybrid, nth_card, reveal, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
 use crate::harness::requests::{create_hsm, in_hsm_of};
-use crate::harness::vault::{self, create_kek, unwrap_blob, rewrap, wrap};
+use crate::harness::vault::{self, create_kek, rewrap, unwrap_blob, wrap};
 use crate::kek_lifecycle::wait_destroyed;
 use tally_client::BackupsInfo;
 use tally_domain::token::CardToken;
@@ -98,7 +98,10 @@ pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, data: &mut ClientDa
         .for_each(|end| std::fs::remove_file(cluster.file(&format!("node-1.{end}"))).unwrap());
     cluster.run_json(
         0,
-        &format!("tally-recover keygen --development --node node-1 --out node-1.pem --needed 2 {}", recovery_share_args(0)),
+        &format!(
+            "tally-recover keygen --development --node node-1 --out node-1.pem --needed 2 {}",
+            recovery_share_args(0)
+        ),
     );
     serve(cluster, &[0]).await;
     for (name, way) in [
@@ -108,7 +111,9 @@ pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, data: &mut ClientDa
         ("seal", "retire"),
     ] {
         let advises = |why: &String| why.contains("If that key is lost") && why.contains(way);
-        cluster.wait_for_backups(0, |b| b.items.iter().any(|item| item.name == name && item.why.iter().any(advises))).await;
+        cluster
+            .wait_for_backups(0, |b| b.items.iter().any(|item| item.name == name && item.why.iter().any(advises)))
+            .await;
     }
     cluster.wait_for_backups(0, |backups| backups.missing_count == 4).await;
 

@@ -12,7 +12,8 @@ const FORMAT: &str = include_str!("../../../docs/reference/backup-format.md");
 
 pub async fn all_schemes(cluster: &Cluster) {
     for backup_dirs in ["medium-1", "medium-1 medium-1"] {
-        let one = cluster.run_json(1, &format!("tally-recover export hot {backup_dirs} --out hot.txt {}", recovery_share_args(0)));
+        let one = cluster
+            .run_json(1, &format!("tally-recover export hot {backup_dirs} --out hot.txt {}", recovery_share_args(0)));
         assert!(one["reason"] == "TOO_FEW_SHARES" && !cluster.file("hot.txt").exists(), "{one}");
     }
     for name in ["hot", "tap", "fast"] {

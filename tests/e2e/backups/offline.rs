@@ -67,7 +67,8 @@ pub async fn drill(cluster: &Cluster) {
 
     // An unreadable drill receipt also counts as a failed drill.
     std::fs::write(cluster.file("medium-1/drill.json"), "{").unwrap();
-    let reported = cluster.wait_for_backups(0, |backups| backups.faults.iter().any(|fault| fault.contains("drill.json"))).await;
+    let reported =
+        cluster.wait_for_backups(0, |backups| backups.faults.iter().any(|fault| fault.contains("drill.json"))).await;
     assert!(ended("failed")(&reported), "{reported:?}");
 
     // The recovery shares cannot decrypt a copy that lacks the recovery key file, or has only its public half.
@@ -81,8 +82,10 @@ pub async fn drill(cluster: &Cluster) {
             .args(["-c", "umask 077 && exec \"$@\"", "sh"])
             .arg(current_program("tally-recover"))
             .current_dir(cluster.dir.path());
-        let done =
-            drill.args(format!("drill keyless --recovery-key node-1.pem {}", recovery_share_args(0)).split(' ')).output().unwrap();
+        let done = drill
+            .args(format!("drill keyless --recovery-key node-1.pem {}", recovery_share_args(0)).split(' '))
+            .output()
+            .unwrap();
         let output_text = String::from_utf8_lossy(&done.stdout);
         assert!(done.status.code() == Some(1) && output_text.contains("copy it there as recovery-key."), "{done:?}");
         assert_eq!(cluster.file("keyless/drill.json").metadata().unwrap().permissions().mode() & 0o777, 0o644);
@@ -91,7 +94,9 @@ pub async fn drill(cluster: &Cluster) {
     // In its own backup directory, the node rewrites the bad file.
     std::fs::write(&file, wrong.to_text()).unwrap();
     cluster
-        .wait_for_backups(0, |backups| backups.items.iter().any(|item| item.name == "fast" && item.made > Some(real.created_at)))
+        .wait_for_backups(0, |backups| {
+            backups.items.iter().any(|item| item.name == "fast" && item.made > Some(real.created_at))
+        })
         .await;
     let report = cluster.run_text(0, &format!("{drill} --report report.json"));
     for file in cluster.backup_files(0, "share") {

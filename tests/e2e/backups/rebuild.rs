@@ -1,11 +1,11 @@
 //! All machines are lost: t restored shares sign under the old address, and t - 1 do not.
 
-use super::{hsm_backups, is_prunable, start, is_complete};
+use super::{hsm_backups, is_complete, is_prunable, start};
 use crate::harness::admins;
+use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
 use crate::harness::states::wait_all_connected;
 use crate::harness::vault::home;
 use tally_client::RequestParams;
@@ -147,7 +147,11 @@ async fn create_stale_backups(cluster: &Cluster) {
     cluster.run_text(0, "tally key retire gone --yes");
     cluster.run_text(0, "tally key destroy gone --yes");
     for i in 0..3 {
-        cluster.wait_for_backups(i, |b| is_prunable(2)(b) && is_complete(2)(b) && !cluster.backup_files(i, "end").is_empty()).await;
+        cluster
+            .wait_for_backups(i, |b| {
+                is_prunable(2)(b) && is_complete(2)(b) && !cluster.backup_files(i, "end").is_empty()
+            })
+            .await;
     }
     let (old, new) = (&cluster.backup_files(0, "share.fast.1")[0], &cluster.backup_files(1, "share.fast.2")[0]);
     for line in [format!("tally backup verify {old}"), format!("tally-recover export fast {old} {new} --dry-run")] {
@@ -176,10 +180,12 @@ fn grant(cluster: &Cluster, i: usize, from: &str) {
     ["request", "grant"]
         .iter()
         .for_each(|earlier| drop(std::fs::remove_file(cluster.file(&format!("{from}.{earlier}")))));
-    let output_text = cluster.run_text(0, &format!("tallyd --config node-{n}/node.toml --restore-request {from}.request"));
+    let output_text =
+        cluster.run_text(0, &format!("tallyd --config node-{n}/node.toml --restore-request {from}.request"));
     let id = output_text.split_whitespace().find(|word| word.len() == 64).unwrap();
     let line = format!(
-        "tally-recover grant {from} --recovery-key node-{n}.pem --request {from}.request --out {from}.grant {} --request-id",
+        "tally-recover grant {from} --recovery-key node-{n}.pem --request {from}.request --out {from}.grant {} \
+         --request-id",
         recovery_share_args(i)
     );
     assert!(cluster.run_text(1, &format!("{line} {}", "0".repeat(64))).contains("not the request"));
@@ -201,8 +207,12 @@ fn the_first_node_restores(cluster: &Cluster) {
     }
     let hot = tally_medium::read_backup(&cluster.file(&cluster.backup_files(0, "share.hot")[0])).unwrap();
     let end = share::certificate_draft(Kind::Retirement, &share::record(&hot).unwrap(), &hot.label.node, &[]);
-    let end =
-        Backup::seal(end, &tally_medium::read_key(&cluster.file("node-1.pem")).unwrap(), hot.created_at, &mut rand::rng());
+    let end = Backup::seal(
+        end,
+        &tally_medium::read_key(&cluster.file("node-1.pem")).unwrap(),
+        hot.created_at,
+        &mut rand::rng(),
+    );
     tally_medium::BackupDir::at(&cluster.file("stale")).write(&end.unwrap()).unwrap();
     assert!(cluster.run_text(1, &stale).contains("cannot verify end.hot"));
     assert!(cluster.run_text(0, restore).contains("key fast: epoch 2"));

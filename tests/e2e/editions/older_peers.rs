@@ -5,11 +5,11 @@
 //! not the behaviour of 0.1.0 itself.
 
 use super::TO_EDITION_2;
-use crate::harness::admins::{self, ALICE, BOB, TestBundle, RESTRICTIVE, wait_active};
+use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE, TestBundle, wait_active};
+use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
-use crate::key_retirement::{wait_for_key_state, destroy, permit_retirement, retire};
+use crate::key_retirement::{destroy, permit_retirement, retire, wait_for_key_state};
 use crate::stolen_keys::entry_of;
 use tally_client::Client;
 use tally_domain::Reason;

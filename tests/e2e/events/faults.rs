@@ -3,9 +3,9 @@
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::sinks::{self, ScriptedResponse, Nats, Receiver, SECRET, from_the_beginning};
-use crate::harness::wait::wait_for;
+use crate::harness::sinks::{self, Nats, Receiver, SECRET, ScriptedResponse, from_the_beginning};
 use crate::harness::telemetry;
+use crate::harness::wait::wait_for;
 use crate::key_retirement::tally;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,7 +68,10 @@ async fn faulty_sink_is_reported_blocks_nothing_and_loses_no_events() {
     start(&mut cluster, 0).await;
     let emitted = send_failing_requests(&cluster, 3).await;
 
-    assert!(fault(&cluster, "moved").await.contains("redirects are not followed") && receiver.deliveries("elsewhere").is_empty());
+    assert!(
+        fault(&cluster, "moved").await.contains("redirects are not followed")
+            && receiver.deliveries("elsewhere").is_empty()
+    );
     let private = fault(&cluster, "private").await;
     assert!(private.contains("is a private address") && private.contains("to `allow`"), "{private}");
     assert!(fault(&cluster, "stranger").await.contains("the TLS handshake with"));
@@ -139,7 +142,10 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
     sinks::configure(cluster, 0, &(usual.clone() + "since = \"node-1/999999\""));
     cluster.stop(0);
     start(cluster, 0).await;
-    assert!(wait_for_sink(cluster, "gone", |sink| sink.paused).await.failing.unwrap().1.contains("has only"), "the node starts");
+    assert!(
+        wait_for_sink(cluster, "gone", |sink| sink.paused).await.failing.unwrap().1.contains("has only"),
+        "the node starts"
+    );
     let cursor = emitted[1].parse::<serde_json::Value>().unwrap()["cursor"].to_string();
     sinks::configure(cluster, 0, &(usual.replace("\"secret\"", "\"both\"") + &format!("since = {cursor}")));
     cluster.sighup(0);
@@ -184,7 +190,8 @@ async fn no_event_is_lost_when_node_or_server_is_killed_during_delivery() {
     let emitted = send_failing_requests(&cluster, 1).await;
     let got = receiver.receive_until("ledger", emitted.last().unwrap()).await;
     assert_eq!(deduplicate(&got), emitted);
-    let ids: BTreeSet<_> = receiver.deliveries("ledger").iter().map(|one| one.header("webhook-id").to_owned()).collect();
+    let ids: BTreeSet<_> =
+        receiver.deliveries("ledger").iter().map(|one| one.header("webhook-id").to_owned()).collect();
     assert!(ids.len() == emitted.len() && got.len() >= emitted.len() + 4, "ids say which came twice");
     let (_, stored): (Vec<_>, Vec<_>) = nats.receive_until(emitted.last().unwrap()).await.into_iter().unzip();
     assert_eq!(stored, emitted, "the stream drops repeats by their ids");

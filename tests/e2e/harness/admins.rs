@@ -1,10 +1,10 @@
 //! Clusters whose policy is signed: two of three admins, and a first bundle that every node pins.
 
-use super::cluster::Cluster;
 use super::approvers::poll_request;
+use super::cluster::Cluster;
 use crate::signing::export_logs;
 use std::path::Path;
-use tally_audit::verify::{TrustedInputs, BundleFacts, Bundles, Report, verify_together};
+use tally_audit::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, Proposed};
 use tally_domain::activation::BundleName;
 use tally_domain::dsse::SigningKey;

@@ -6,13 +6,13 @@ use super::wait::wait_for;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use tally_audit::verify::BundleRules;
-use tally_client::{Client, ClientError, RequestParams, PendingInfo, RequestState, SignedIntent, Signed};
+use tally_client::{Client, ClientError, PendingInfo, RequestParams, RequestState, Signed, SignedIntent};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::passkey::ApproverKey;
 use tally_domain::{
-    Approval, ClientId, ClusterId, Digest, Intent, KeySpec, ApproverName, Purpose, Reason, RequestId, Scheme, Threshold,
-    UnixMillis,
+    Approval, ApproverName, ClientId, ClusterId, Digest, Intent, KeySpec, Purpose, Reason, RequestId, Scheme,
+    Threshold, UnixMillis,
 };
 use tally_policy::Bundle;
 
@@ -50,7 +50,8 @@ pub fn seed_of(approver: &str) -> [u8; 32] {
 
 pub fn groups() -> String {
     let mut text = String::new();
-    let approvers = [("alice", &["alice", "alice-2"][..]), ("bob", &["bob"]), ("carol", &["carol"]), ("dora", &["dora"])];
+    let approvers =
+        [("alice", &["alice", "alice-2"][..]), ("bob", &["bob"]), ("carol", &["carol"]), ("dora", &["dora"])];
     for (name, keys) in approvers {
         let keys: Vec<_> = keys.iter().map(|k| format!("\"{}\"", key_of(k).verifying_key())).collect();
         let clients = if name == "carol" { "clients = [\"payouts-1\"]\n" } else { "" };
@@ -97,7 +98,12 @@ pub fn signed_by(displayed: &PendingInfo, approver: &str, verdict: Verdict) -> E
     build_verdict(displayed, approver, verdict).sign(&key_of(approver))
 }
 
-pub async fn submit_verdict(client: &Client, id: RequestId, approver: &str, verdict: Verdict) -> Result<PendingInfo, ClientError> {
+pub async fn submit_verdict(
+    client: &Client,
+    id: RequestId,
+    approver: &str,
+    verdict: Verdict,
+) -> Result<PendingInfo, ClientError> {
     let displayed = client.summary(id).await?;
     client.submit_approval(&signed_by(&displayed, approver, verdict)).await
 }
@@ -107,7 +113,12 @@ pub async fn submit_approval(client: &Client, id: RequestId, approver: &str) -> 
 }
 
 /// Polls node `i` until `of` returns a value.
-pub async fn poll_request<T>(cluster: &Cluster, i: usize, description: &str, mut of: impl AsyncFnMut(Client) -> Option<T>) -> T {
+pub async fn poll_request<T>(
+    cluster: &Cluster,
+    i: usize,
+    description: &str,
+    mut of: impl AsyncFnMut(Client) -> Option<T>,
+) -> T {
     let client = cluster.at(i);
     wait_for(&format!("node {i}: {description}"), async || of(client.clone()).await).await
 }

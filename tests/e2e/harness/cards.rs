@@ -4,12 +4,13 @@ use super::requests::key;
 use super::vault::home;
 use std::collections::BTreeSet;
 use tally_client::{
-    BoundCard, CardRow, Client, ClientError, Deleted, DomainInfo, DoneBy, FoundTokens, RequestParams, Revealed, TokenInfo, Tokenized,
+    BoundCard, CardRow, Client, ClientError, Deleted, DomainInfo, DoneBy, FoundTokens, RequestParams, Revealed,
+    TokenInfo, Tokenized,
 };
-use tally_domain::token::{Reuse, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, Reuse, TokenDomain};
 use tally_domain::{DomainName, SecretBytes, Subject, Tenant};
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Reversibility, Mode};
+use tally_tokenization::spec::{Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format};
 
 /// A test card of a network, which must never be in any file.
@@ -118,7 +119,8 @@ pub async fn delete(client: &Client, domain: &str, token: &CardToken) -> Result<
 pub async fn delete_subject(client: &Client, domain: &str, subject: &str) -> Result<Deleted, ClientError> {
     let id = client.draw_request_id().unwrap();
     let subject = BoundCard::of_subject(client.profile(), id, Subject::parse(subject).unwrap()).unwrap();
-    let params = RequestParams::tokens(key(domain), "", Call::DeleteSubject { subject: subject.commitment() }).request_id(id);
+    let params =
+        RequestParams::tokens(key(domain), "", Call::DeleteSubject { subject: subject.commitment() }).request_id(id);
     client.delete_token(&client.seal(params).unwrap(), Some(&subject)).await
 }
 
@@ -142,7 +144,8 @@ pub fn row(card: &str) -> CardRow {
 /// Tokenizes the cards in one stream.
 pub async fn tokenize_many(client: &Client, domain: &str, cards: &[String]) -> Vec<CardToken> {
     let call = Call::TokenizeMany { rows_max: 100_000, import: None };
-    let mut stream = client.tokenize_many(&client.seal(RequestParams::tokens(key(domain), "", call)).unwrap()).await.unwrap();
+    let mut stream =
+        client.tokenize_many(&client.seal(RequestParams::tokens(key(domain), "", call)).unwrap()).await.unwrap();
     let mut tokens = Vec::new();
     for chunk in cards.chunks(200) {
         stream.send(chunk.iter().map(|card| row(card)).collect()).await.unwrap();

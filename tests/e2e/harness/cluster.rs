@@ -25,7 +25,8 @@ pub const HOLD_FILE: &str = "hold";
 /// How many lines of each node's log a failed test prints. The files have the rest.
 const LOG_LINES_SHOWN: usize = 15;
 
-/// Most tests stop a session at one of its rounds, so presignatures are off unless [`Cluster::enable_presignatures`] enables them.
+/// Most tests stop a session at one of its rounds, so presignatures are off unless [`Cluster::enable_presignatures`]
+/// enables them.
 const NO_PRESIGNATURES: &str = "[signing]\npresignatures = 0\n";
 
 pub struct Cluster {

@@ -1,8 +1,8 @@
 //! Control over the order of events in a node: wait for rounds of its background tasks, and pause it at a write.
 
 use super::cluster::{Cluster, HOLD_FILE};
-use super::wait::wait_until;
 use super::telemetry;
+use super::wait::wait_until;
 use std::path::PathBuf;
 use tally_node::timings::Task;
 

@@ -1,8 +1,8 @@
 //! Recovery keys, recovery shares and backup directories of a cluster's nodes. All are outside the nodes' own
 //! directories.
 
-use super::cluster::Cluster;
 use super::approvers::poll_request;
+use super::cluster::Cluster;
 use super::released::current_program;
 use super::wait::wait_for;
 use serde_json::Value;
@@ -81,7 +81,8 @@ impl Cluster {
         let key = tally_medium::read_key(&self.file(&format!("{}.pem", self.nodes[i].name))).unwrap();
         let key = format!("{}/{}", backup_dir(i), tally_recovery::RecoveryKey::file_name(key.id()));
         let stamps = || tally_medium::BackupDir::at(&self.file(&backup_dir(i))).list().unwrap();
-        let copy = |file: &String| std::fs::copy(self.file(file), self.file(&file.replace(&backup_dir(i), to))).map(drop);
+        let copy =
+            |file: &String| std::fs::copy(self.file(file), self.file(&file.replace(&backup_dir(i), to))).map(drop);
         // A running node replaces files after each use of a KEK, so retry until the copy is consistent.
         loop {
             std::fs::create_dir(self.file(to)).unwrap();

@@ -47,7 +47,9 @@ impl Caller {
         let config = match client_cert {
             Some(client_cert) => {
                 let chain = vec![CertificateDer::from_pem_slice(client_cert.cert.as_bytes()).unwrap()];
-                config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(client_cert.key.as_bytes()).unwrap()).unwrap()
+                config
+                    .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(client_cert.key.as_bytes()).unwrap())
+                    .unwrap()
             }
             None => config.with_no_client_auth(),
         };
@@ -59,8 +61,8 @@ impl Caller {
         exchange(self.connect().await?, head, body).await
     }
 
-    /// Sends the head of a POST whose body has `length` bytes, and waits for `100 Continue`. The endpoint sends that when
-    /// it begins to read the body, so it has decided by then whether the request gets a slot.
+    /// Sends the head of a POST whose body has `length` bytes, and waits for `100 Continue`. The endpoint sends that
+    /// when it begins to read the body, so it has decided by then whether the request gets a slot.
     pub async fn begin(&self, length: usize) -> TlsStream<TcpStream> {
         const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
         let mut stream = self.connect().await.unwrap();

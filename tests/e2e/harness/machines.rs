@@ -1,8 +1,8 @@
 //! Machines that are lost, replaced and added, in a cluster whose policy is signed ([`super::admins::sign_first`]).
 
 use super::admins::{self, ALICE, BOB, TestBundle};
-use super::cluster::{self, Cluster};
 use super::approvers::poll_request;
+use super::cluster::{self, Cluster};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};

@@ -11,7 +11,11 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-pub async fn connect(cluster: &Cluster, node: usize, client_cert: &IssuedCert) -> Result<Channel, tonic::transport::Error> {
+pub async fn connect(
+    cluster: &Cluster,
+    node: usize,
+    client_cert: &IssuedCert,
+) -> Result<Channel, tonic::transport::Error> {
     connect_with_ca(&cluster.authority, cluster, node, client_cert).await
 }
 

@@ -2,11 +2,13 @@
 //! with either version.
 
 use super::admins::{self, TestBundle};
+use super::approvers::{
+    board_message, create_board, poll_request, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts,
+};
 use super::cards::*;
 use super::cluster::{Cluster, ClusterSpec};
-use super::requests::*;
-use super::approvers::{submit_approval, submit_pending, create_board, wait_for_signature, wait_for_verdicts, board_message, poll_request};
 use super::programs;
+use super::requests::*;
 use super::vault::{create_kek, unwrap_blob, wrap};
 use crate::child_keys::{sign_and_verify, tagged_hash};
 use crate::freezes::{freeze, key_scope, unfreeze};
@@ -60,7 +62,10 @@ pub fn current_program(name: &str) -> PathBuf {
 pub fn prepare_unsigned() -> Cluster {
     let read = |name: &str| std::fs::read_to_string(recorded_path(newest(), "policy").join(name)).unwrap();
     let limits = read("limits.toml");
-    let cluster = Cluster::prepare_with_program(&program("tallyd"), ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) });
+    let cluster = Cluster::prepare_with_program(
+        &program("tallyd"),
+        ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) },
+    );
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(policy.join("policy.cedar"), read("policy.cedar") + KEY_RULES).unwrap();

@@ -140,8 +140,8 @@ impl Secrets {
     }
 }
 
-/// Bytes as programs write them: as they are, in hex of either case, in base64 of either alphabet, as lists of numbers (Rust's
-/// `Debug` and JSON), and escaped.
+/// Bytes as programs write them: as they are, in hex of either case, in base64 of either alphabet, as lists of numbers
+/// (Rust's `Debug` and JSON), and escaped.
 pub fn encodings(bytes: &[u8]) -> Vec<Vec<u8>> {
     let json = bytes.iter().map(u8::to_string).collect::<Vec<_>>().join(",");
     vec![
@@ -205,7 +205,9 @@ fn secret_scanner_finds_every_encoding_without_false_positives() {
         assert_eq!(secrets.find_in(&[b"before ", form.as_slice(), b" behind"].concat()), Some("a secret"), "{form:?}");
         assert_eq!(secrets.find_in(&[b"f", form.as_slice()].concat()), Some("a secret"), "at an odd place: {form:?}");
     }
-    assert!(encodings(&other).iter().chain(&encodings(b"tally-throw-awry")).all(|form| secrets.find_in(form).is_none()));
+    assert!(
+        encodings(&other).iter().chain(&encodings(b"tally-throw-awry")).all(|form| secrets.find_in(form).is_none())
+    );
     for haystack in [&b"plain text of no interest, 1, 2, 3"[..], &other.repeat(3)] {
         secrets.assert_detectable_in("a place", haystack);
         assert_eq!(secrets.find_in(haystack), None);

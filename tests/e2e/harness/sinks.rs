@@ -71,7 +71,9 @@ pub async fn assert_emitted(cluster: &Cluster, i: usize, event_types: &[&str]) {
     assert!(output.status.success(), "{}", stock::output_text(&output));
     let output_text = String::from_utf8(output.stdout).unwrap();
     let output_text: BTreeSet<_> = output_text.lines().collect();
-    event_types.iter().for_each(|word| assert!(output_text.contains(&*format!("tally.{word}.v1")), "no {word} among {output_text:?}"));
+    event_types.iter().for_each(|word| {
+        assert!(output_text.contains(&*format!("tally.{word}.v1")), "no {word} among {output_text:?}")
+    });
 }
 
 /// One request that a receiver got.

@@ -1,11 +1,11 @@
 //! States that a test waits for before it makes its one attempt, and a way to let time pass without waiting.
 
 use super::admins::now;
+use super::approvers::poll_request;
 use super::cluster::Cluster;
 use super::requests::key;
-use super::approvers::poll_request;
-use super::wait::wait_until;
 use super::telemetry;
+use super::wait::wait_until;
 use tally_client::{Client, KeyInfo};
 use tally_domain::UnixMillis;
 

@@ -104,7 +104,9 @@ pub fn console() -> PathBuf {
     let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
     let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
     let sources: Vec<_> = top.into_iter().chain(below.iter().map(String::as_str)).collect();
-    npm("console", &from, &sources, |dir| run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir)))
+    npm("console", &from, &sources, |dir| {
+        run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir))
+    })
 }
 
 /// The anvil binary: from its npm package on x86-64, otherwise from the PATH.
@@ -166,7 +168,11 @@ fn require_program(program: &str) {
 
 fn run_ok(command: &mut Command) {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}; `xtask/scripts/setup` installs what is missing", output_text(&output));
+    assert!(
+        output.status.success(),
+        "{command:?}: {}; `xtask/scripts/setup` installs what is missing",
+        output_text(&output)
+    );
 }
 
 /// Everything that a program has printed.

@@ -4,7 +4,9 @@ use super::cluster::Cluster;
 use super::requests::key;
 use crate::signing::export_logs;
 use tally_audit::verify::{Report, verify_together};
-use tally_client::{ChangedKek, Client, ClientError, DataKey, KekInfo, RequestParams, BoundPlaintext, Unwrapped, Wrapped};
+use tally_client::{
+    BoundPlaintext, ChangedKek, Client, ClientError, DataKey, KekInfo, RequestParams, Unwrapped, Wrapped,
+};
 use tally_domain::{EncryptionContext, KekChange, KekNumber, NodeName, RequestId, SecretBytes};
 
 pub fn home(node: usize) -> NodeName {
@@ -40,7 +42,12 @@ pub async fn wrap(client: &Client, name: &str, bytes: &[u8]) -> Result<Wrapped, 
     client.wrap(&client.seal(params).unwrap(), &plain).await
 }
 
-pub async fn generate_data_key(client: &Client, name: &str, bytes: usize, plaintext: bool) -> Result<DataKey, ClientError> {
+pub async fn generate_data_key(
+    client: &Client,
+    name: &str,
+    bytes: usize,
+    plaintext: bool,
+) -> Result<DataKey, ClientError> {
     let params = RequestParams::generate_data_key(key(name), ledger(), bytes, plaintext);
     client.generate_data_key(&client.seal(params).unwrap()).await
 }

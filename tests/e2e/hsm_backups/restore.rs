@@ -1,6 +1,6 @@
 //! Custodians and the new machine's operator verify and restore the lost home node's backup directory.
 
-use super::{wait_for_backup_state, start};
+use super::{start, wait_for_backup_state};
 use crate::harness::cards::CANARY;
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::{backup_dir, recovery_share_args};
@@ -94,7 +94,10 @@ pub async fn survives_bad_files_and_crashes(cluster: &mut Cluster) {
     assert!(cluster.refuses_to_start(0).contains("stopped half-way"));
     with_bad_file(cluster, "cards.twice.", true, || {
         let reported = run(cluster, false);
-        assert!(reported.contains("page 0 of `twice`") && reported.contains("LOST, without a copy: KEK version 1"), "{reported}");
+        assert!(
+            reported.contains("page 0 of `twice`") && reported.contains("LOST, without a copy: KEK version 1"),
+            "{reported}"
+        );
     });
     assert!(run(cluster, true).contains("restored as of"));
 }
@@ -103,13 +106,17 @@ pub async fn copies_move_to_a_new_recovery_key(cluster: &mut Cluster) {
     wait_for_backup_state(cluster, "cards", "backed-up", "").await;
     cluster.stop(0);
     let custodians = "--part new-1 --part new-2";
-    cluster
-        .run_json(0, &format!("tally-recover keygen --development --node node-1 --out new.pem --needed 2 {custodians}"));
+    cluster.run_json(
+        0,
+        &format!("tally-recover keygen --development --node node-1 --out new.pem --needed 2 {custodians}"),
+    );
     let config = cluster.nodes[0].dir.join("node.toml");
     std::fs::write(&config, std::fs::read_to_string(&config).unwrap().replace("../node-1.pem", "../new.pem")).unwrap();
     start(cluster).await;
     wait_for_backup_state(cluster, "cards", "missing", "former recovery key").await;
-    cluster.wait_for_backups(0, |backups| backups.old_count > 0 && backups.old.iter().all(|old| old.keep.is_some())).await;
+    cluster
+        .wait_for_backups(0, |backups| backups.old_count > 0 && backups.old.iter().all(|old| old.keep.is_some()))
+        .await;
     cluster.stop(0);
     let drill = format!("tally recovery drill {} {custodians}", backup_dir(0));
     assert!(cluster.run_text(1, &drill).contains("former recovery key"));

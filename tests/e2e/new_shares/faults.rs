@@ -75,7 +75,8 @@ async fn collect_votes(cluster: &Cluster, intent: &SignedIntent) -> v1::Announce
 }
 
 pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Cluster) {
-    let [first, rival] = [reshare(2, &[0, 1, 3]), ShareChange::Refresh].map(|change| change_intent(cluster, "fast", change));
+    let [first, rival] =
+        [reshare(2, &[0, 1, 3]), ShareChange::Refresh].map(|change| change_intent(cluster, "fast", change));
     prepare_shares(cluster, &first).await;
     cluster.kill(4);
     let of_first = collect_votes(cluster, &first).await;
@@ -144,7 +145,8 @@ pub async fn an_id_has_one_signature_across_a_reshare(cluster: &mut Cluster, fas
         assert_eq!(reason(signature(cluster, i, &too_long).await), Reason::ValidityTooLong);
         cluster.kill(i);
     }
-    let intents = [message_params("once"), message_params("shorter").request_id(yields), message_params("told")].map(|params| seal.seal(params).unwrap());
+    let intents = [message_params("once"), message_params("shorter").request_id(yields), message_params("told")]
+        .map(|params| seal.seal(params).unwrap());
     let [intent, shorter, reported] = &intents;
     let first = signature(cluster, 0, intent).await.unwrap();
     signature(cluster, 0, shorter).await.unwrap();

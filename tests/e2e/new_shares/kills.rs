@@ -31,7 +31,11 @@ pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
     kills.extend(of_newcomer.chain(failpoints(&["epoch-ids"])).map(|failpoint| (failpoint, 3, &joins)));
     // A dealer that leaves prepares nothing, and the leader need not wait for its vote.
     let of_leaver = failpoints(&["epoch-switch", "epoch-erased", "epoch-ids"]).into_iter();
-    kills.extend(of_leaver.filter(|failpoint| all || failpoint == "epoch-switch.after").map(|failpoint| (failpoint, 1, &entries)));
+    kills.extend(
+        of_leaver
+            .filter(|failpoint| all || failpoint == "epoch-switch.after")
+            .map(|failpoint| (failpoint, 1, &entries)),
+    );
     for (turn, (failpoint, victim, operation)) in kills.iter().enumerate() {
         // A period of 7 combines each scheme with each operation and each victim. ECDSA is the slowest, so it appears
         // once per period.
@@ -64,8 +68,11 @@ async fn wait_backed_up(cluster: &Cluster, i: usize) {
 /// Checks that the key signs, under the public key that it has always had.
 async fn assert_signs(client: &Client, record: &KeyRecord) {
     let (name, public_key) = (record.name.clone(), client.key(&record.name).await.unwrap().public_key);
-    let params =
-        if record.scheme == Scheme::EcdsaSecp256k1 { pay(0, 1) } else { RequestParams::sign_message(name, b"hi".to_vec()) };
+    let params = if record.scheme == Scheme::EcdsaSecp256k1 {
+        pay(0, 1)
+    } else {
+        RequestParams::sign_message(name, b"hi".to_vec())
+    };
     let signed = sign(client, params).await.unwrap();
     match record.scheme {
         Scheme::EcdsaSecp256k1 => assert_eq!(recover_public_key(&signed), record.public_key),
@@ -84,7 +91,8 @@ async fn arm(cluster: &mut Cluster, victim: usize, failpoint: &str) {
 async fn crash_at(cluster: &mut Cluster, name: &str, failpoint: &str, victim: usize, operation: &ShareChange) {
     arm(cluster, victim, failpoint).await;
     let (intent, before) = (change_intent(cluster, name, operation.clone()), record(cluster, 0, name));
-    let (description, client) = (format!("{name}: {operation:?}, node {victim} at {failpoint}"), cluster.client("payouts-1"));
+    let (description, client) =
+        (format!("{name}: {operation:?}, node {victim} at {failpoint}"), cluster.client("payouts-1"));
     println!("{description}");
     // The response depends on whether the change needed the victim. The victim's crash shows that the change reached
     // that write.

@@ -33,7 +33,9 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
         done.status.code() == Some(code) && text.contains(expected_text)
     };
     let run = |args: &str, code: i32, expected_text: &str| assert!(gives(args, code, expected_text), "{args}");
-    let until = |args: &str, code: i32, expected_text: &str| wait_blocking(args, || gives(args, code, expected_text).then_some(()));
+    let until = |args: &str, code: i32, expected_text: &str| {
+        wait_blocking(args, || gives(args, code, expected_text).then_some(()))
+    };
     run("dev init --dir d --base-port 0 --witnesses 0", 0, "");
     run("dev replace node-3 --dir d", 5, "all other nodes must run");
     let up = DevCluster(tally(dir.path(), "dev up --dir d").stdout(Stdio::null()).spawn().unwrap());

@@ -2,9 +2,9 @@
 
 use super::assert_signs;
 use crate::harness::admins::{self, TestBundle};
+use crate::harness::approvers::poll_request;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
-use crate::harness::approvers::poll_request;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_client::{Client, RequestParams};
@@ -59,7 +59,11 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Tes
 
 /// No request fails while the second node is replaced. The only retries are the client's automatic ones, with the same
 /// request ID.
-pub async fn signing_continues_during_a_replacement(cluster: &mut Cluster, active: &TestBundle, fast: &[u8]) -> TestBundle {
+pub async fn signing_continues_during_a_replacement(
+    cluster: &mut Cluster,
+    active: &TestBundle,
+    fast: &[u8],
+) -> TestBundle {
     let is_done = Arc::new(AtomicBool::new(false));
     let signing = tokio::spawn({
         let leaders = [0, JOINER].map(|i| cluster.client("payouts-1").only(i).unwrap());
@@ -68,7 +72,11 @@ pub async fn signing_continues_during_a_replacement(cluster: &mut Cluster, activ
             loop {
                 let is_last = is_done.load(Ordering::Relaxed);
                 for client in &leaders {
-                    verify_ed25519(&fast, b"meanwhile", &sign(client, message_params("meanwhile")).await.unwrap().signature);
+                    verify_ed25519(
+                        &fast,
+                        b"meanwhile",
+                        &sign(client, message_params("meanwhile")).await.unwrap().signature,
+                    );
                 }
                 if is_last {
                     break;
@@ -92,9 +100,15 @@ pub async fn unrecoverable_disks_are_reported(cluster: &mut Cluster) {
     lose_disk(cluster, WITNESS);
     cluster.launch(WITNESS, &[]);
     cluster.wait_serving(WITNESS).await;
-    poll_request(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("this machine cannot finish state sync")).await;
+    poll_request(cluster, WITNESS, "logs it", async |_| {
+        cluster.log_of(WITNESS).find("this machine cannot finish state sync")
+    })
+    .await;
     let (exit, status) = crate::key_retirement::tally(cluster, "node status");
-    assert!(exit == 5 && status["not_well"].to_string().contains("cannot finish state sync and must be replaced"), "{status}");
+    assert!(
+        exit == 5 && status["not_well"].to_string().contains("cannot finish state sync and must be replaced"),
+        "{status}"
+    );
 
     lose_disk(cluster, 0);
     let output_text = cluster.refuses_to_start(0);

@@ -1,15 +1,15 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
 use super::since_0_2::{self, RESHARED};
-use super::{PAID_USDC, PORT, host, substitute_paths, replace};
+use super::{PAID_USDC, PORT, host, replace, substitute_paths};
 use crate::freezes::{freeze, key_scope};
-use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, wait_active, now};
+use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now, wait_active};
+use crate::harness::approvers::{board_message, poll_request, submit_pending};
 use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::custody::backup_dir;
-use crate::harness::requests::*;
-use crate::harness::approvers::{submit_pending, board_message, poll_request};
 use crate::harness::ports;
 use crate::harness::released::{self, program};
+use crate::harness::requests::*;
 use crate::harness::sinks::{self, Receiver};
 use rcgen::SanType;
 use serde_json::{Value, json};
@@ -74,7 +74,8 @@ fn command(cluster: &Cluster, line: &str) {
     assert!(done.status.success(), "{line}: {done:?}");
 }
 
-/// Gives node `i` its fixed address and a certificate for it. Returns the replacement for other files that name the address.
+/// Gives node `i` its fixed address and a certificate for it. Returns the replacement for other files that name the
+/// address.
 fn fix_address(cluster: &Cluster, i: usize) -> (String, String) {
     let node = &cluster.nodes[i];
     let address = (format!("127.0.0.1:{}\"", node.port), format!("{}:{PORT}\"", host(i)));
@@ -93,7 +94,8 @@ fn make_recovery_key(cluster: &Cluster, i: usize) {
     command(cluster, &format!("tally-recover keygen --development --node {name} --out {name}.pem --needed 2 {parts}"));
 }
 
-/// Starts the nodes, creates [`RESHARED`] and signs with it. Returns its public key and the event that the sink has received.
+/// Starts the nodes, creates [`RESHARED`] and signs with it. Returns its public key and the event that the sink has
+/// received.
 async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
     let receiver = Receiver::start(None).await;
     sinks::configure(cluster, 0, &since_0_2::sink(&receiver));
@@ -108,8 +110,8 @@ async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
     (public_key, delivered)
 }
 
-/// Restarts the first node on PostgreSQL and without its sink. All that it writes from now on is in the journal and not in the
-/// snapshot, and its sink falls behind.
+/// Restarts the first node on PostgreSQL and without its sink. All that it writes from now on is in the journal and not
+/// in the snapshot, and its sink falls behind.
 async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
     let server = Postgres::start(ports::free());
     cluster.stop(0);

@@ -2,11 +2,13 @@
 //! a PostgreSQL journal, a passkey and a sink's position.
 
 use super::{PORT, host};
+use crate::harness::approvers::{
+    board_message, build_verdict, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts,
+};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
-use crate::harness::requests::*;
-use crate::harness::approvers::{submit_approval, submit_pending, wait_for_signature, wait_for_verdicts, board_message, build_verdict};
 use crate::harness::released::{self, Fixtures};
+use crate::harness::requests::*;
 use crate::harness::sinks::{self, Receiver, from_the_beginning};
 use crate::harness::{ports, replicas};
 use prost::Message as _;
@@ -16,7 +18,7 @@ use tally_client::{KeyBacking, RequestParams};
 use tally_domain::approval::{APPROVAL_TYPE, Verdict};
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
-use tally_domain::{Digest, Epoch, ApproverName};
+use tally_domain::{ApproverName, Digest, Epoch};
 use tally_policy::EnrolledPasskey;
 use tally_replica::testing::{Postgres, url};
 
@@ -39,8 +41,8 @@ pub struct Servers {
     _database: Postgres,
 }
 
-/// Checks the backups, and connects the first node to a database and a sink. No node has run yet, so today's programs have
-/// written nothing.
+/// Checks the backups, and connects the first node to a database and a sink. No node has run yet, so today's programs
+/// have written nothing.
 pub async fn prepare(cluster: &Cluster, version: &str, facts: &Value) -> Servers {
     backups_decrypt(cluster, facts);
     let (database, receiver) = (load_journal(cluster, version), Receiver::start(None).await);
@@ -110,7 +112,11 @@ async fn the_released_copy_catches_up(cluster: &mut Cluster, created: &Fixtures)
     std::fs::rename(cluster.file("released-copy"), cluster.file("node-1/data")).unwrap();
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
-    verify_ed25519(&created.fast, b"only in the journal", &wait_for_signature(cluster, 0, intent.request_id()).await.signature);
+    verify_ed25519(
+        &created.fast,
+        b"only in the journal",
+        &wait_for_signature(cluster, 0, intent.request_id()).await.signature,
+    );
 }
 
 /// `[store]` of the first node.
@@ -119,8 +125,8 @@ pub fn store_section(cluster: &Cluster, server: &Postgres) -> String {
     replicas::section(&cluster.nodes[0].dir, "database", &url, &format!("{}:{PORT}", host(0)))
 }
 
-/// Writes the rows of each table in the text format of `COPY`, which all major versions of PostgreSQL read. The output of
-/// `pg_dump` has settings that older servers refuse.
+/// Writes the rows of each table in the text format of `COPY`, which all major versions of PostgreSQL read. The output
+/// of `pg_dump` has settings that older servers refuse.
 pub fn dump_journal(cluster: &Cluster, server: &Postgres) {
     std::fs::create_dir(cluster.file("journal")).unwrap();
     for table in server.sql("postgres", "SELECT tablename FROM pg_tables WHERE schemaname = 'public'").lines() {

@@ -1,10 +1,11 @@
-//! Owners and their database are killed, paused and cut off while payments under a limit, cards and events are under way.
+//! Owners and their database are killed, paused and cut off while payments under a limit, cards and events are under
+//! way.
 
 use super::{DB, make_cards};
 use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::requests::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
+use crate::harness::requests::*;
 use crate::harness::sinks::{self, Receiver, from_the_beginning};
 use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, vault};
@@ -12,7 +13,7 @@ use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
-use tally_client::{Client, RequestParams, SignedIntent, Signed};
+use tally_client::{Client, RequestParams, Signed, SignedIntent};
 use tally_domain::Reason;
 use tally_domain::token::CardToken;
 use tally_replica::testing::{Postgres, Relay, url};

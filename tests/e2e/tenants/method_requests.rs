@@ -2,14 +2,14 @@
 
 use super::Caller;
 use crate::freezes::freeze;
+use crate::harness::approvers::{self, submit_pending};
 use crate::harness::cards::*;
 use crate::harness::cluster::CLUSTER;
-use crate::harness::requests::*;
-use crate::harness::approvers::{self, submit_pending};
 use crate::harness::raw;
+use crate::harness::requests::*;
 use crate::harness::vault::{self, ledger};
 use prost::Message as _;
-use tally_client::{Client, RequestParams, PendingInfo, SignedIntent};
+use tally_client::{Client, PendingInfo, RequestParams, SignedIntent};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
@@ -131,7 +131,10 @@ impl Caller {
         let tenant = self.tenant();
         let one = match call {
             "Sign" | "BatchSign" => {
-                return objects.signing_keys.map(|name| self.intent_request(RequestParams::sign_message(key(name), b"x".to_vec()))).into();
+                return objects
+                    .signing_keys
+                    .map(|name| self.intent_request(RequestParams::sign_message(key(name), b"x".to_vec())))
+                    .into();
             }
             "CancelRequest" => return objects.signing_keys.map(|name| self.cancel_request(name)).into(),
             "GetRequest" => self.named(objects.request),
@@ -156,7 +159,8 @@ impl Caller {
                     transaction: String::new(),
                     at: tally_domain::UnixMillis(1),
                 };
-                v1::ReportOutcomeRequest { outcome: Some(raw::to_proto(outcome.sign(&self.intent_key))) }.encode_to_vec()
+                v1::ReportOutcomeRequest { outcome: Some(raw::to_proto(outcome.sign(&self.intent_key))) }
+                    .encode_to_vec()
             }
             "SubmitApproval" => {
                 let tenant = self.client.profile().tenant.clone();
@@ -176,8 +180,11 @@ impl Caller {
                 let (scheme, purpose) = (Scheme::Ed25519, Purpose::Message);
                 let shares = KeySpec { scheme, threshold: Threshold::new(2, 2).unwrap(), purpose };
                 let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, purpose);
-                let both = |name| [RequestParams::create_key(key(name), shares), RequestParams::create_hsm_key(key(name), &hsm_key)];
-                let requests = [objects.signing_keys[0], objects.signing_keys[1], objects.frozen].map(both).into_iter().flatten();
+                let both = |name| {
+                    [RequestParams::create_key(key(name), shares), RequestParams::create_hsm_key(key(name), &hsm_key)]
+                };
+                let requests =
+                    [objects.signing_keys[0], objects.signing_keys[1], objects.frozen].map(both).into_iter().flatten();
                 return requests.map(|params| self.intent_request(params)).collect();
             }
             // The name is the first field of both.
@@ -185,11 +192,23 @@ impl Caller {
                 return objects.signing_keys.map(|name| v1::GetKeyRequest { name: name.into() }.encode_to_vec()).into();
             }
             "ChangeShares" => self.intent_request(crate::new_shares::first_refresh(objects.signing_keys[1])),
-            "RetireKey" => return objects.signing_keys.map(|name| self.intent_request(RequestParams::retire_key(key(name)))).into(),
-            "DestroyKey" => return objects.signing_keys.map(|name| self.intent_request(RequestParams::destroy_key(key(name)))).into(),
+            "RetireKey" => {
+                return objects
+                    .signing_keys
+                    .map(|name| self.intent_request(RequestParams::retire_key(key(name))))
+                    .into();
+            }
+            "DestroyKey" => {
+                return objects
+                    .signing_keys
+                    .map(|name| self.intent_request(RequestParams::destroy_key(key(name))))
+                    .into();
+            }
             "ListKeys" | "ListFreezes" => Vec::new(),
             "Freeze" => self.intent_request(RequestParams::freeze(&scope(objects.signing_keys[0])).unwrap()),
-            "Unfreeze" => self.intent_request(RequestParams::unfreeze(&scope(objects.frozen), [objects.freeze.clone()].into()).unwrap()),
+            "Unfreeze" => self.intent_request(
+                RequestParams::unfreeze(&scope(objects.frozen), [objects.freeze.clone()].into()).unwrap(),
+            ),
             _ => panic!("{call}: {UNLISTED_METHOD}"),
         };
         vec![one]
@@ -197,10 +216,13 @@ impl Caller {
 
     fn kek_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
         let blob = Digest::of(&objects.wrapped);
-        let intent = |call| Some(raw::envelope_of(&self.sign_intent(RequestParams::wrapping(key(objects.kek), ledger(), call))));
+        let intent =
+            |call| Some(raw::envelope_of(&self.sign_intent(RequestParams::wrapping(key(objects.kek), ledger(), call))));
         let opens = |call| v1::UnwrapRequest { intent: intent(call), wrapped: objects.wrapped.clone() }.encode_to_vec();
         vec![match call {
-            "GenerateDataKey" => self.intent_request(RequestParams::generate_data_key(key(objects.kek), ledger(), 32, true)),
+            "GenerateDataKey" => {
+                self.intent_request(RequestParams::generate_data_key(key(objects.kek), ledger(), 32, true))
+            }
             "Wrap" => {
                 let commitment = tally_domain::wrap::commitment(&[7; 32], b"plain");
                 let intent = intent(WrapCall::Wrap { commitment, version: None });
@@ -232,7 +254,9 @@ impl Caller {
                 wanted.domain.tenant = self.client.profile().tenant.clone();
                 self.intent_request(RequestParams::create_domain(&wanted).unwrap())
             }
-            "ChangeDomain" => self.intent_request(RequestParams::change_domain(key(objects.domain), DomainChange::Suspend)),
+            "ChangeDomain" => {
+                self.intent_request(RequestParams::change_domain(key(objects.domain), DomainChange::Suspend))
+            }
             "GetDomain" => v1::GetDomainRequest { name: objects.domain.into() }.encode_to_vec(),
             "ListDomains" => Vec::new(),
             "Tokenize" => beside(Call::Tokenize { card }),
@@ -254,7 +278,9 @@ impl Caller {
             "Propose" => v1::ProposeRequest { bundle: b"none".to_vec() }.encode_to_vec(),
             "Replay" => v1::ReplayRequest { draft: b"none".to_vec(), since_ms: 0 }.encode_to_vec(),
             "Activate" => v1::ActivateRequest { version: 99 }.encode_to_vec(),
-            "Veto" => self.intent_request(RequestParams::veto_policy(BundleName { version: 99, digest: Digest([9; 32]) }).unwrap()),
+            "Veto" => self.intent_request(
+                RequestParams::veto_policy(BundleName { version: 99, digest: Digest([9; 32]) }).unwrap(),
+            ),
             "Explain" => self.named(objects.request),
             "Simulate" => {
                 let expected_text = |name| RequestParams::sign_message(key(name), b"x".to_vec());
@@ -263,7 +289,9 @@ impl Caller {
                     let intent = self.sign_intent(params).envelope().payload.clone();
                     v1::SimulateRequest { intent, draft: Vec::new() }.encode_to_vec()
                 };
-                return [expected_text(objects.signing_keys[0]), expected_text(objects.signing_keys[1]), freezes].map(simulated).into();
+                return [expected_text(objects.signing_keys[0]), expected_text(objects.signing_keys[1]), freezes]
+                    .map(simulated)
+                    .into();
             }
             _ => panic!("{call}: {UNLISTED_METHOD}"),
         };

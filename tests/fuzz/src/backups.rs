@@ -18,7 +18,7 @@ use tally_domain::ports::store::hsm_backup::{
 use tally_domain::{Digest, KekState, SecretBytes};
 use tally_recovery::drill::Receipt;
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Backup, Draft, Grant, Kind, Label, Decryptor, RecoveryShare, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Backup, Decryptor, Draft, Grant, Kind, Label, RecoveryError, RecoveryKey, RecoveryShare, share};
 
 pub const DICTIONARY: &[&str] = &[
     "\n",
@@ -87,7 +87,8 @@ pub fn file(bytes: &[u8]) -> Verdict {
 /// A share, a certificate, a manifest, and a domain's file.
 pub fn files() -> Vec<Vec<u8>> {
     let (record, (key, cert)) = (share::record(&Backup::parse(SHARE).unwrap()).unwrap(), world::boot_of(1));
-    let certificate = KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
+    let certificate =
+        KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
     let certificate =
         share::certificate_draft(Kind::Certificate, &record, &world::node(1), &certificate.encode_to_vec());
     let fields = [("pages".to_owned(), "01".repeat(8))].into();
@@ -123,7 +124,8 @@ impl Decryptor for FixedKeyOpener {
 type Read = fn(&[u8]) -> Result<String, RecoveryError>;
 
 /// The readers, by an input's first byte.
-const READERS: [Read; 9] = [key, lock, recovery_share, recovery_share_bytes, receipt, grant, manifest_body, key_image, page_image];
+const READERS: [Read; 9] =
+    [key, lock, recovery_share, recovery_share_bytes, receipt, grant, manifest_body, key_image, page_image];
 
 /// Parses a recovery key, a recovery share, a receipt, or the decrypted contents of a backup.
 pub fn recovery_input(bytes: &[u8]) -> Verdict {
@@ -135,7 +137,11 @@ pub fn recovery_input(bytes: &[u8]) -> Verdict {
 fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
     let key = RecoveryKey::parse(bytes)?;
     assert_eq!(RecoveryKey::parse(key.to_pem().as_bytes()).as_ref(), Ok(&key), "the round trip fails");
-    Ok(format!("{:?} {}", key.shares_needed(), key.check_recovery_share(&RecoveryShare::parse(RECOVERY_SHARE).unwrap(), &[]).is_ok()))
+    Ok(format!(
+        "{:?} {}",
+        key.shares_needed(),
+        key.check_recovery_share(&RecoveryShare::parse(RECOVERY_SHARE).unwrap(), &[]).is_ok()
+    ))
 }
 
 /// The locked private half, without its checksum.
@@ -149,7 +155,11 @@ fn lock(bytes: &[u8]) -> Result<String, RecoveryError> {
 fn recovery_share(bytes: &[u8]) -> Result<String, RecoveryError> {
     let recovery_share = RecoveryShare::parse(bytes)?;
     let text = recovery_share.to_text().unwrap();
-    assert_eq!(RecoveryShare::parse(text.expose()).unwrap().to_text().unwrap().expose(), text.expose(), "the round trip fails");
+    assert_eq!(
+        RecoveryShare::parse(text.expose()).unwrap().to_text().unwrap().expose(),
+        text.expose(),
+        "the round trip fails"
+    );
     KEY.check_recovery_share(&recovery_share, &[])?;
     assert_eq!(text.expose(), RECOVERY_SHARE.trim_ascii(), "a part that nobody was given");
     Ok(String::new())
@@ -184,7 +194,8 @@ fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
 
 fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(Kind::Kek, bytes)?;
-    let key = Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
+    let key =
+        Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
     let (lacking, copies) =
         (hsm_backup::keys_without_backup(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
     assert_eq!(lacking.len() + copies.count(), key.live.len(), "a key is neither copied nor named as lacking");

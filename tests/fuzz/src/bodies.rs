@@ -10,14 +10,15 @@ use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::freeze::{Freeze, Unfreeze};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{KeyRetirement, RetirementVote};
-use tally_domain::limit::{Charge, BucketId};
+use tally_domain::limit::{BucketId, Charge};
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Action, Attempt, Reservations, ClientId, Digest, Epoch, FreezeId, FreezeName, HsmKeyRecord, HsmScheme, Incarnation,
-    Interval, LimitId, BucketReservation, Material, ApproverName, PublicKey, Purpose, RequestId, Scheme, Scope, Threshold,
+    Action, ApproverName, Attempt, BucketReservation, ClientId, Digest, Epoch, FreezeId, FreezeName, HsmKeyRecord,
+    HsmScheme, Incarnation, Interval, LimitId, Material, PublicKey, Purpose, RequestId, Reservations, Scheme, Scope,
+    Threshold,
 };
 
 pub const DICTIONARY: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0}\u{0}\u{0}"];

@@ -8,8 +8,8 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::facts::{Amount, Facts, OpaqueFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName};
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, EXAMPLE, Files, BundleVerifyError, PolicyAction, SignedBundle, Trust, Validity,
-    decide, summary,
+    Bundle, BundleVerifyError, Case, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, SignedBundle, Trust,
+    Validity, decide, summary,
 };
 
 use crate::world::NOW;
@@ -202,7 +202,12 @@ pub fn contract_call(input: &[u8]) -> Verdict {
         attributed: None,
     };
     let why = "contract call with a selector".to_owned();
-    let facts = Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: CONTRACT.into(), description: why, call: Some(call) });
+    let facts = Facts::Opaque(OpaqueFacts {
+        chain: "eip155:1".into(),
+        to: CONTRACT.into(),
+        description: why,
+        call: Some(call),
+    });
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
     let request = DecisionRequest {
         client: &client,

@@ -48,8 +48,10 @@ const READERS: [(&str, Reader); 6] = [
 ];
 
 /// These selector bytes come after that of the double-vote proof, which released examples already use.
-const KEY_RETIREMENT: (u8, (&str, Reader)) =
-    (7, ("key end", |b| decode_and_verify(b, |c: RetirementCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))));
+const KEY_RETIREMENT: (u8, (&str, Reader)) = (
+    7,
+    ("key end", |b| decode_and_verify(b, |c: RetirementCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))),
+);
 const EPOCH: (u8, (&str, Reader)) =
     (8, ("epoch", |b| decode_and_verify(b, |c: EpochCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))));
 
@@ -82,7 +84,9 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
 
 /// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2.
 fn evidence(bytes: &[u8]) -> Verdict {
-    let Ok(QuorumCertificate { votes }) = QuorumCertificate::decode(bytes) else { return Verdict::from_message("not protobuf") };
+    let Ok(QuorumCertificate { votes }) = QuorumCertificate::decode(bytes) else {
+        return Verdict::from_message("not protobuf");
+    };
     let [first, second] = votes.as_slice() else { return Verdict::from_message("not two") };
     let proved = prove(first, second, &ROSTER);
     if let Ok((culprit, how)) = &proved {

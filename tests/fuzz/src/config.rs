@@ -9,7 +9,7 @@ use tally_client::testing::profile;
 use tally_domain::dsse::SigningKey;
 use tally_events::Since;
 use tally_hsm_adapter::Profile;
-use tally_hsm_adapter::doctor::{Finding, DoctorParams, Report, Verdict as Found};
+use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict as Found};
 use tally_node::config::Config;
 use tally_node::testing::cursor;
 
@@ -57,7 +57,9 @@ pub fn file(bytes: &[u8]) -> Verdict {
             assert!(message.as_ref().is_none_or(|message| message.contains("node.toml")), "{message:?} names no file");
             match (read, message) {
                 (Ok(config), _) => Verdict::Accepted(format!("config {:?}", config.mode)),
-                (Err(_), message) => Verdict::from_message(message.unwrap_or_default().lines().last().unwrap_or_default()),
+                (Err(_), message) => {
+                    Verdict::from_message(message.unwrap_or_default().lines().last().unwrap_or_default())
+                }
             }
         }
         1 => {
@@ -77,7 +79,10 @@ pub fn file(bytes: &[u8]) -> Verdict {
                 );
             }
             let message = read.as_ref().err().map(ToString::to_string);
-            assert!(message.as_ref().is_none_or(|message| message.contains("profile.toml")), "{message:?} names no file");
+            assert!(
+                message.as_ref().is_none_or(|message| message.contains("profile.toml")),
+                "{message:?} names no file"
+            );
             match message {
                 None => Verdict::Accepted("profile of a client".into()),
                 Some(message) => Verdict::from_message(message.lines().last().unwrap_or_default()),

@@ -17,7 +17,11 @@ const TYPED: &str = include_str!("../../../libs/chains/tests/vectors/ethers/type
 pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
     let chain = chain_of(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
-    assert_eq!(decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(), Ok(&decoded), "decoding is not deterministic");
+    assert_eq!(
+        decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(),
+        Ok(&decoded),
+        "decoding is not deterministic"
+    );
     for scheme in [Scheme::Ed25519, Scheme::Taproot] {
         assert!(decode(kind, scheme, &chain, content).is_err(), "signed by a scheme that the chain has not");
     }
@@ -79,7 +83,8 @@ pub fn transaction(content: &[u8]) -> Verdict {
         }
         Facts::Opaque(opaque) => {
             assert!(!opaque.description.is_empty() && (seen.to.is_none() || !seen.input.is_empty()));
-            let word = opaque.description.split_whitespace().filter(|word| !word.contains("0x")).collect::<Vec<_>>().join(" ");
+            let word =
+                opaque.description.split_whitespace().filter(|word| !word.contains("0x")).collect::<Vec<_>>().join(" ");
             Verdict::Accepted(format!("opaque {word}"))
         }
         other => panic!("{other:?}"),

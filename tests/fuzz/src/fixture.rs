@@ -6,25 +6,25 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::{Origin, EventBody};
+use tally_audit::event::{EventBody, Origin};
 use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints, merkle};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Attempt, Charge, Reservations, ClusterId, Incarnation, Interval, BucketReservation, NodeName, PartyIndex, Scheme, SecretBytes,
-    SignerSet, Threshold,
+    Attempt, BucketReservation, Charge, ClusterId, Incarnation, Interval, NodeName, PartyIndex, Reservations, Scheme,
+    SecretBytes, SignerSet, Threshold,
 };
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
-use tally_signer::admit::{self, VerifiedIntent, Permit, SignRequest};
+use tally_signer::admit::{self, Permit, SignRequest, VerifiedIntent};
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::reservations::{attach_reservations, check_vote_request};
 use tally_signer::freeze::Freezes;
 use tally_signer::keygen_session::{self, KeygenSession};
+use tally_signer::reservations::{attach_reservations, check_vote_request};
 use tally_signer::session::{Action, Failure, Members, PersistId, SessionError};
-use tally_signer::sign_session::{Event, SignSession, SignInputs};
+use tally_signer::sign_session::{Event, SignInputs, SignSession};
 use tally_sim::world::{Limit, START_OF_TIME, identity, node_name};
 use tally_sim::{Genesis, World};
 
@@ -204,7 +204,8 @@ fn boot(name: &NodeName) -> BootIdentity {
 
 /// Reserves the first units of each limit bucket.
 fn reservations(charges: &[Charge]) -> Option<Reservations> {
-    let bucket = |charge: &Charge| BucketReservation::new(charge, vec![Interval::new(0, charge.amount).unwrap()]).unwrap();
+    let bucket =
+        |charge: &Charge| BucketReservation::new(charge, vec![Interval::new(0, charge.amount).unwrap()]).unwrap();
     let buckets: Vec<_> = charges.iter().map(bucket).collect();
     (!buckets.is_empty()).then(|| Reservations::new(START_OF_TIME, buckets).unwrap())
 }

@@ -9,7 +9,11 @@ pub fn stream(bytes: &[u8]) -> Verdict {
     let written: Vec<u8> = read.iter().flat_map(|(id, body)| frames::encode_frame(*id, body)).collect();
     assert!(bytes.starts_with(&written), "re-encoding differs");
     assert_eq!(whole, written.len() == bytes.len(), "bytes that are no frame were passed over");
-    if whole { Verdict::Accepted(format!("{} frames", read.len().min(4))) } else { Verdict::refused(&read.len().min(4)) }
+    if whole {
+        Verdict::Accepted(format!("{} frames", read.len().min(4)))
+    } else {
+        Verdict::refused(&read.len().min(4))
+    }
 }
 
 /// Two frames, and none.

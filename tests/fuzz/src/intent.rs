@@ -12,14 +12,14 @@ use tally_domain::intent::{Action, BadIntent, ContentKind, PAYLOAD_TYPE};
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::signatures::RawDigest;
 use tally_domain::source::Attestation;
-use tally_domain::token::{Brand, Reuse, CardToken, TokenDomain};
+use tally_domain::token::{Brand, CardToken, Reuse, TokenDomain};
 use tally_domain::{
     DerivationPath, Digest, DomainName, EncryptionContext, Epoch, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent,
     KekChange, KekNumber, KekSpec, KeySpec, Purpose, RequestId, Scheme, Scope, Threshold, WrapCall, WrapSpec,
 };
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Reversibility, Mode};
+use tally_tokenization::spec::{Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey, TokenCall};
 
 pub const DICTIONARY: &[&str] = &["eip155:1", "acme", "node-1", "hot", "\u{8}\u{1}", "\u{a}\u{0}", "\u{7f}", "a b"];
@@ -159,8 +159,11 @@ pub fn specs() -> Vec<Vec<u8>> {
         (11, ShareChangeParams { from: Epoch(1), change: ShareChange::Repair([world::node(2)].into()) }.to_bytes()),
         (
             12,
-            ShareChangeParams { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: [1, 2].map(world::node).into() } }
-                .to_bytes(),
+            ShareChangeParams {
+                from: Epoch(1),
+                change: ShareChange::Reshare { t: 2, nodes: [1, 2].map(world::node).into() },
+            }
+            .to_bytes(),
         ),
     ];
     all.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()

@@ -15,25 +15,25 @@
     reason = "a fuzz target is a test: a violated property must panic"
 )]
 
-mod responses;
 mod backups;
 mod bodies;
 mod bundle;
 mod callers;
 mod cards;
-mod fixture;
 mod certificates;
 mod config;
 mod corpus;
-mod mutator;
+mod driver;
 mod edits;
 mod evm;
+mod fixture;
 mod frames;
 mod intent;
 mod late_rounds;
 mod log;
+mod mutator;
 mod payment;
-mod driver;
+mod responses;
 mod rounds;
 mod rows;
 mod rpc;
@@ -41,10 +41,10 @@ mod sealed;
 mod sessions;
 mod signed;
 mod state;
+mod strings;
 mod target;
 mod typed_data;
 mod wallets;
-mod strings;
 mod world;
 
 pub use corpus::{examples, write_examples};

@@ -2,7 +2,7 @@
 
 use crate::target::Verdict;
 use crate::{bodies, world};
-use tally_audit::event::{Event, LoggedSignature, Origin, Verdict as Decided, EventBody};
+use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict as Decided};
 use tally_audit::export::{encode_entries, parse_entries};
 use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints_of, merkle};
 use tally_domain::boot::SignedMessage;
@@ -73,9 +73,13 @@ pub fn entries() -> Vec<Vec<u8>> {
         },
         EventBody::Content { id: tally_domain::detached::ContentId(digest), chunk: b"<Document/>".to_vec() },
         EventBody::KeyPending { record: bodies::record().to_bytes() },
-        EventBody::KeyActive { certificate: KeyCertificate { signed_records: vec![bodies::record().sign(&key, &cert)] } },
+        EventBody::KeyActive {
+            certificate: KeyCertificate { signed_records: vec![bodies::record().sign(&key, &cert)] },
+        },
         EventBody::RetirementVoted { vote: bodies::retirement_vote().sign(&key, &cert) },
-        EventBody::RetirementCertified { certificate: RetirementCertificate { votes: vec![bodies::retirement_vote().sign(&key, &cert)] } },
+        EventBody::RetirementCertified {
+            certificate: RetirementCertificate { votes: vec![bodies::retirement_vote().sign(&key, &cert)] },
+        },
         EventBody::KeyErased { key: world::key_name() },
         EventBody::BackedUp {
             key: world::key_name(),
@@ -85,7 +89,12 @@ pub fn entries() -> Vec<Vec<u8>> {
         },
         EventBody::RestoreAccepted { message: failed.clone() },
         EventBody::Frozen { message: failed },
-        EventBody::Banned { key: world::key_name(), epoch: Epoch(1), peer: world::node(2), check: "a check failed".into() },
+        EventBody::Banned {
+            key: world::key_name(),
+            epoch: Epoch(1),
+            peer: world::node(2),
+            check: "a check failed".into(),
+        },
         EventBody::StateSynced { sync_sources: vec![world::node(2)] },
         EventBody::BanLifted { key: world::key_name(), peer: world::node(2) },
         EventBody::SessionFailed {

@@ -194,9 +194,14 @@ pub fn responses() -> Vec<Vec<u8>> {
         ("pending", pending().encode_to_vec()),
         (
             "proposed",
-            v1::ProposeResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }.encode_to_vec(),
+            v1::ProposeResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }
+                .encode_to_vec(),
         ),
-        ("vetoed", v1::VetoResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }.encode_to_vec()),
+        (
+            "vetoed",
+            v1::VetoResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }
+                .encode_to_vec(),
+        ),
         ("history", v1::HistoryResponse { proposals: vec![proposal()] }.encode_to_vec()),
         ("frozen", frozen().encode_to_vec()),
         ("unfrozen", v1::UnfreezeResponse { told: acknowledgements(), ..Default::default() }.encode_to_vec()),

@@ -147,7 +147,8 @@ pub struct Run {
     pub outputs: BTreeMap<PartyIndex, PartyOutput>,
 }
 
-/// Runs both parties to completion. `transform` transforms each message of the second party, given its earlier messages.
+/// Runs both parties to completion. `transform` transforms each message of the second party, given its earlier
+/// messages.
 ///
 /// # Errors
 /// A fault that the first party detects. Faults at the second party are ignored, because it may reject replies to

@@ -1,14 +1,14 @@
 //! Fuzzes a node's stored data after tampering: database rows and encrypted card numbers.
 
-use crate::state::{domain, names, next_batch, batches};
+use crate::state::{batches, domain, names, next_batch};
 use crate::target::Verdict;
 use std::cell::RefCell;
 use std::sync::LazyLock;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::tokens::SealedCard;
-use tally_domain::token::{DataKeyNumber, CardToken};
+use tally_domain::token::{CardToken, DataKeyNumber};
 use tally_node::testing::{open_vault_row, vault_row};
-use tally_store::testing::{Cell, Change, TamperableDb, TamperOutcome};
+use tally_store::testing::{Cell, Change, TamperOutcome, TamperableDb};
 use tally_tokenization::Pan;
 
 /// The maximum number of changes per input. With more, one change would mask another.
@@ -33,7 +33,9 @@ fn seen(changes: &[Change]) -> Option<TamperOutcome> {
 /// Changes database cells. Reads must then succeed or report corruption, and never report the disk as unavailable.
 pub fn rows(bytes: &[u8]) -> Verdict {
     let changes = changes(bytes);
-    let Some(TamperOutcome { changed, read, next_write: followed }) = seen(&changes) else { return Verdict::from_message("no such value") };
+    let Some(TamperOutcome { changed, read, next_write: followed }) = seen(&changes) else {
+        return Verdict::from_message("no such value");
+    };
     if let Err(error) = &followed {
         assert!(!error.to_string().is_empty());
     }

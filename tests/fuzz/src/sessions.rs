@@ -92,10 +92,7 @@ fn check_failure(session: Session, error: &SessionError, peer: &NodeName) -> Ver
     let ours = matches!(error, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
     assert!(
         !ours
-            && !matches!(
-                error,
-                SessionError::Fault(Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. })
-            ),
+            && !matches!(error, SessionError::Fault(Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. })),
         "{error:?}"
     );
     let Failure { batch: step, refusal, culprits, missing } = session.fail(error);
@@ -192,7 +189,11 @@ pub fn audited(bytes: &[u8]) -> Verdict {
     match read {
         Ok(report) => {
             assert_eq!((report.entries, &report.node), (entries.len() as u64, &node));
-            Verdict::Accepted(format!("{} permits, {} signatures", report.permits.len().min(3), report.signatures.min(3)))
+            Verdict::Accepted(format!(
+                "{} permits, {} signatures",
+                report.permits.len().min(3),
+                report.signatures.min(3)
+            ))
         }
         Err(found) => {
             assert!(!found.is_empty() && found.len() <= FINDINGS_MAX);

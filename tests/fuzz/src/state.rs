@@ -4,22 +4,24 @@ use crate::world::{self, NOW};
 use std::collections::BTreeSet;
 use tally_domain::activation::BundleName;
 use tally_domain::approval;
-use tally_domain::reservation::Claimant;
 use tally_domain::freeze::FreezeName;
-use tally_domain::limit::{Charge, BucketId};
+use tally_domain::limit::{BucketId, Charge};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::tokens::{
     CardFacts, CursorWrite, DomainKek, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, VaultWrite,
     WrappedKey,
 };
 use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedBucket, ReserveId,
-    WriteBatch, PendingApprovalRow, Write,
+    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedBucket,
+    PendingApprovalRow, ReserveId, Write, WriteBatch,
 };
-use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain};
+use tally_domain::reservation::Claimant;
+use tally_domain::token::{
+    Bin, Brand, CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
+};
 use tally_domain::{
-    Action, Attempt, Reservations, ClientId, Digest, DomainName, Epoch, FreezeId, Incarnation, Interval, KekNumber, KekState,
-    KekVersion, KeyName, LimitId, BucketReservation, ApproverName, RequestId, Scope, Subject,
+    Action, ApproverName, Attempt, BucketReservation, ClientId, Digest, DomainName, Epoch, FreezeId, Incarnation,
+    Interval, KekNumber, KekState, KekVersion, KeyName, LimitId, RequestId, Reservations, Scope, Subject,
 };
 use tally_store::testing::RowIds;
 
@@ -52,7 +54,11 @@ fn reservation(n: u8, from: u128, to: u128) -> Write {
     let charge = Charge { limit, bucket: bucket(), max: 1_000, window_ms: 60_000, amount: to - from };
     let reserved = BucketReservation::new(&charge, vec![Interval::new(from, to).unwrap()]).unwrap();
     let by = Claimant::of_intent(&world::tenant(), request(n), &Digest([0; 32]));
-    Write::ReserveBudget { tenant: world::tenant(), claimant: by, reservations: Reservations::new(NOW, vec![reserved]).unwrap() }
+    Write::ReserveBudget {
+        tenant: world::tenant(),
+        claimant: by,
+        reservations: Reservations::new(NOW, vec![reserved]).unwrap(),
+    }
 }
 
 /// The one token domain.

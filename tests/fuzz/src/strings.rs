@@ -11,8 +11,8 @@ use tally_domain::spki::low_s;
 use tally_domain::time::parse_duration;
 use tally_domain::token::{Bin, Last4};
 use tally_domain::{
-    Account, Agent, Backing, ClientId, ClusterId, Currency, DerivationPath, DomainName, HsmScheme, KeyName, LimitId,
-    NodeName, ApproverName, PublicKey, Purpose, Reason, RequestId, Scheme, Scope, Subject, Tenant,
+    Account, Agent, ApproverName, Backing, ClientId, ClusterId, Currency, DerivationPath, DomainName, HsmScheme,
+    KeyName, LimitId, NodeName, PublicKey, Purpose, Reason, RequestId, Scheme, Scope, Subject, Tenant,
 };
 use tally_node::testing::deadline;
 

@@ -1,8 +1,8 @@
 //! The targets by name.
 
 use crate::{
-    responses, backups, bodies, bundle, callers, cards, certificates, config, evm, frames, intent, late_rounds, log, payment,
-    rounds, rows, rpc, sealed, sessions, signed, typed_data, wallets, strings,
+    backups, bodies, bundle, callers, cards, certificates, config, evm, frames, intent, late_rounds, log, payment,
+    responses, rounds, rows, rpc, sealed, sessions, signed, strings, typed_data, wallets,
 };
 use std::fmt::Debug;
 
@@ -79,7 +79,12 @@ pub const TARGETS: [Target; 38] = [
     Target { name: "wrapped-key", run: sealed::wrapped_key, examples: sealed::wrapped_keys, dictionary: &[] },
     Target { name: "share", run: sealed::share, examples: sealed::shares, dictionary: &[] },
     Target { name: "backup", run: backups::file, examples: backups::files, dictionary: backups::DICTIONARY },
-    Target { name: "recovery", run: backups::recovery_input, examples: backups::recovery_inputs, dictionary: backups::DICTIONARY },
+    Target {
+        name: "recovery",
+        run: backups::recovery_input,
+        examples: backups::recovery_inputs,
+        dictionary: backups::DICTIONARY,
+    },
     Target { name: "round", run: rounds::round, examples: rounds::messages, dictionary: &[] },
     Target { name: "late-round", run: late_rounds::round, examples: late_rounds::runs, dictionary: &[] },
     Target { name: "session", run: sessions::session, examples: sessions::sessions, dictionary: &[] },
@@ -93,19 +98,44 @@ pub const TARGETS: [Target; 38] = [
     Target { name: "row", run: rows::rows, examples: rows::examples, dictionary: rows::DICTIONARY },
     Target { name: "vault-row", run: rows::stored_card, examples: rows::stored_cards, dictionary: &[] },
     Target { name: "audit", run: sessions::audited, examples: sessions::logs, dictionary: signed::DICTIONARY },
-    Target { name: "answer", run: responses::response, examples: responses::responses, dictionary: responses::DICTIONARY },
-    Target { name: "refusal", run: responses::refusal, examples: responses::refusals, dictionary: responses::DICTIONARY },
-    Target { name: "caller", run: callers::certificate, examples: callers::certificates, dictionary: callers::DICTIONARY },
+    Target {
+        name: "answer",
+        run: responses::response,
+        examples: responses::responses,
+        dictionary: responses::DICTIONARY,
+    },
+    Target {
+        name: "refusal",
+        run: responses::refusal,
+        examples: responses::refusals,
+        dictionary: responses::DICTIONARY,
+    },
+    Target {
+        name: "caller",
+        run: callers::certificate,
+        examples: callers::certificates,
+        dictionary: callers::DICTIONARY,
+    },
     Target { name: "word", run: strings::parse, examples: strings::examples, dictionary: strings::DICTIONARY },
     Target { name: "leaf", run: log::entry, examples: log::entries, dictionary: signed::DICTIONARY },
     Target { name: "export", run: log::export, examples: log::exports, dictionary: &[] },
-    Target { name: "checkpoint", run: log::checkpoint, examples: log::checkpoints, dictionary: &["\n\n", "— ", "+", "0"] },
+    Target {
+        name: "checkpoint",
+        run: log::checkpoint,
+        examples: log::checkpoints,
+        dictionary: &["\n\n", "— ", "+", "0"],
+    },
     Target { name: "bundle", run: bundle::archive, examples: bundle::archives, dictionary: bundle::DICTIONARY },
     Target { name: "bundle-file", run: bundle::file, examples: bundle::files, dictionary: bundle::DICTIONARY },
     Target { name: "contract-call", run: bundle::contract_call, examples: bundle::contract_calls, dictionary: &[] },
     Target { name: "evm", run: evm::transaction, examples: evm::transactions, dictionary: &[] },
     Target { name: "tx-request", run: evm::request, examples: evm::requests, dictionary: rpc::DICTIONARY },
-    Target { name: "typed-data", run: typed_data::document, examples: typed_data::documents, dictionary: typed_data::DICTIONARY },
+    Target {
+        name: "typed-data",
+        run: typed_data::document,
+        examples: typed_data::documents,
+        dictionary: typed_data::DICTIONARY,
+    },
     Target { name: "payment", run: payment::file, examples: payment::files, dictionary: payment::DICTIONARY },
     Target { name: "psbt", run: wallets::psbt, examples: wallets::psbts, dictionary: &[] },
     Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, dictionary: &[] },

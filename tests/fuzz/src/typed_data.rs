@@ -1,6 +1,6 @@
 //! Fuzzes typed data (EIP-712). A document is either refused or decoded as alloy decodes it.
 
-use crate::evm::{digest, decode_checked};
+use crate::evm::{decode_checked, digest};
 use crate::target::Verdict;
 use alloy_dyn_abi::TypedData;
 use serde_json::{Value, json};

@@ -77,8 +77,9 @@ pub fn psbts() -> Vec<Vec<u8>> {
     };
     let root_script = "1600 14751e76e8199196d454941c45d1b3a323f1433bd6";
     let version_two = format!(
-        "70736274ff 0102 0402000000 0104 0101 0105 0101 0106 0103 01fb 0402000000 00 \
-         0101 1f905f010000000000{root_script} 010e 20{} 010f 0400000000 0112 0410270000 00 0103 08803801 0000000000 0104 {root_script} 00",
+        "70736274ff 0102 0402000000 0104 0101 0105 0101 0106 0103 01fb 0402000000 00 0101 \
+         1f905f010000000000{root_script} 010e 20{} 010f 0400000000 0112 0410270000 00 0103 08803801 0000000000 0104 \
+         {root_script} 00",
         "ab".repeat(32)
     );
     let kinds = [AddressType::P2wpkh, AddressType::P2shP2wpkh, AddressType::P2pkh, AddressType::P2tr];
@@ -99,7 +100,10 @@ pub fn transaction(bytes: &[u8]) -> Verdict {
     assert_eq!(decode(PayloadKind::Message, Scheme::Ed25519, "", message), Err(ChainError::SolanaTransaction));
     let Facts::Spend(facts) = decoded.facts else { return Verdict::Accepted("opaque".into()) };
     assert_eq!(facts.expires(), solana::expires(&content));
-    Verdict::Accepted(format!("{:?}", facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect::<Vec<_>>()))
+    Verdict::Accepted(format!(
+        "{:?}",
+        facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect::<Vec<_>>()
+    ))
 }
 
 /// A legacy message, a whole transaction, and a message of version 0, each with every instruction that is understood.

@@ -1,6 +1,6 @@
 //! A cluster of two nodes and a client, with keys that everybody knows.
 
-use tally_domain::boot::{self, BootCertCache, BootCert};
+use tally_domain::boot::{self, BootCert, BootCertCache};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::intent::{Action, ContentKind};
 use tally_domain::quorum::Tolerance;

@@ -12,7 +12,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use tally_fuzz::{Budget, TARGETS, Target, find_target, driver, shrink};
+use tally_fuzz::{Budget, TARGETS, Target, find_target, run_target, shrink};
 
 /// Other seeds are for manual runs and for `cargo xtask long fuzz`, which draws its own.
 const SEED: u64 = 1;

@@ -1,6 +1,7 @@
 //! Checks that data from every release still decodes, and that signed data still encodes to the same bytes.
 //!
-//! `tests/compat/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest one.
+//! `tests/compat/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest
+//! one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};

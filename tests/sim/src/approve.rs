@@ -1,5 +1,5 @@
-//! Simulates requests that are pending approval, as in `apps/node/src/approval.rs` and `approval/gossip.rs`. The node that
-//! the client called stores the request as pending and announces it to the others, in packets that may be lost.
+//! Simulates requests that are pending approval, as in `apps/node/src/approval.rs` and `approval/gossip.rs`. The node
+//! that the client called stores the request as pending and announces it to the others, in packets that may be lost.
 //! Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them. The
 //! node that the client called signs once there are enough approvals.
 
@@ -13,9 +13,9 @@ use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{ApprovalRow, RequestState, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_signer::admit::{self, VerifiedIntent, SignRequest};
+use tally_signer::admit::{self, SignRequest, VerifiedIntent};
 use tally_signer::approval::{
-    ApprovalState, ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch,
+    ApprovalQuery, ApprovalState, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch,
 };
 
 /// Maximum attempts of one approver at one node, which may be down or may not know the request yet.
@@ -83,7 +83,12 @@ impl Cluster {
     }
 
     /// Stores an approver's statement unless it is already known. Returns whether it was new.
-    fn store_verdict(&mut self, at: &NodeName, verified: &VerifiedIntent, verdict: &Envelope) -> Result<bool, Interruption> {
+    fn store_verdict(
+        &mut self,
+        at: &NodeName,
+        verified: &VerifiedIntent,
+        verdict: &Envelope,
+    ) -> Result<bool, Interruption> {
         let stored = self.nodes[at].journal.verdicts(&request_key(verified));
         if stored.iter().filter_map(envelope_of).any(|e| e == *verdict) {
             return Ok(false);
@@ -153,7 +158,13 @@ impl Cluster {
     }
 
     /// Stores a request as pending if this node's own evaluation requires approvals. Returns whether it is new.
-    fn accept_pending(&mut self, at: &NodeName, from: &NodeName, verified: &VerifiedIntent, owner: &NodeName) -> Result<bool, Interruption> {
+    fn accept_pending(
+        &mut self,
+        at: &NodeName,
+        from: &NodeName,
+        verified: &VerifiedIntent,
+        owner: &NodeName,
+    ) -> Result<bool, Interruption> {
         let key = request_key(verified);
         if self.nodes[at].journal.pending(&key).is_some() {
             return Ok(false);
@@ -175,7 +186,8 @@ impl Cluster {
 
     fn add_pending_writes(&mut self, batch: &mut WriteBatch, at: &NodeName, subject: &SignRequest, owner: &NodeName) {
         let (bundle, now) = (self.world.bundle.clone(), self.now);
-        let WriteBatch { writes, log_entries: entries } = approval_query(subject).pending_batch(&bundle, owner, &self.live(at).boot, now);
+        let WriteBatch { writes, log_entries: entries } =
+            approval_query(subject).pending_batch(&bundle, owner, &self.live(at).boot, now);
         batch.writes.extend(writes);
         batch.log_entries.extend(entries);
     }
@@ -202,7 +214,11 @@ impl Cluster {
     ///
     /// # Errors
     /// `REJECTED`.
-    pub(crate) fn with_stored_approvals(&mut self, at: &NodeName, verified: &VerifiedIntent) -> Result<VerifiedIntent, Refusal> {
+    pub(crate) fn with_stored_approvals(
+        &mut self,
+        at: &NodeName,
+        verified: &VerifiedIntent,
+    ) -> Result<VerifiedIntent, Refusal> {
         let key = request_key(verified);
         let verdicts: Vec<ApprovalRow> = self.nodes[at].journal.verdicts(&key);
         if verdicts.is_empty() {
@@ -210,7 +226,11 @@ impl Cluster {
         }
         check_not_rejected(&verdicts)?;
         let (subject, now) = (self.subject(at, verified)?, self.clock(at));
-        Ok(verified.clone().with_approvals(approval_query(&subject).valid_approvals(&self.world.bundle, &verdicts, now)))
+        Ok(verified.clone().with_approvals(approval_query(&subject).valid_approvals(
+            &self.world.bundle,
+            &verdicts,
+            now,
+        )))
     }
 
     /// Stores the approvals under which this node permitted another leader's request, so that they are logged before

@@ -9,7 +9,7 @@ use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::passkey::ApproverKey;
-use tally_domain::{Approval, ClientId, Digest, Intent, ApproverName, UnixMillis};
+use tally_domain::{Approval, ApproverName, ClientId, Digest, Intent, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::admit;
 use tally_signer::approval::ApprovalQuery;
@@ -51,8 +51,9 @@ pub(crate) fn enough<'a>(intent: Digest, verdicts: impl Iterator<Item = &'a Enve
         for (name, keys) in KEYS.iter().filter(|(name, _)| ELIGIBLE.contains(name)) {
             let keys: Vec<_> = keys.iter().map(|key| key_of(key).verifying_key()).collect();
             let signed = Approval::verify(verdict, &keys);
-            let counts =
-                |a: &Approval| a.approver.as_str() == *name && a.verdict == Verdict::Approve && a.intent_digest == intent;
+            let counts = |a: &Approval| {
+                a.approver.as_str() == *name && a.verdict == Verdict::Approve && a.intent_digest == intent
+            };
             if signed.is_ok_and(|approval| counts(&approval)) {
                 approvers.insert(*name);
             }
@@ -63,7 +64,13 @@ pub(crate) fn enough<'a>(intent: Digest, verdicts: impl Iterator<Item = &'a Enve
 
 impl World {
     /// Returns an approval or rejection of a request, signed with the key named `key_name`.
-    pub fn sign_verdict(&self, record: &KeyRecord, request: &Envelope, decision: (&str, Verdict), key_name: &str) -> Envelope {
+    pub fn sign_verdict(
+        &self,
+        record: &KeyRecord,
+        request: &Envelope,
+        decision: (&str, Verdict),
+        key_name: &str,
+    ) -> Envelope {
         let verified = admit::verify_intent(&self.bundle, request.clone()).expect("clients are honest");
         let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
         let intent = subject.intent();

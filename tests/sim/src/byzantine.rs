@@ -147,7 +147,9 @@ impl Cluster {
 
     /// Whether this node cheats by voting for everything that it is asked for.
     pub(crate) fn votes_for_all(&self, at: &NodeName) -> bool {
-        self.malicious.as_ref().is_some_and(|malicious| malicious.node == *at && malicious.behaviour == Behaviour::VoteForAll)
+        self.malicious
+            .as_ref()
+            .is_some_and(|malicious| malicious.node == *at && malicious.behaviour == Behaviour::VoteForAll)
     }
 
     /// Sets the malicious member's behaviour.
@@ -204,7 +206,8 @@ impl MaliciousMember {
         };
         let Some(offer) = offer else { return };
         offer.opening[0] ^= u8::from(self.behaviour == Behaviour::WrongSeed);
-        offer.vote = SignedMessage::decode(self.vote(cluster, offer.vote.encode_to_vec()).as_slice()).expect("a statement");
+        offer.vote =
+            SignedMessage::decode(self.vote(cluster, offer.vote.encode_to_vec()).as_slice()).expect("a statement");
     }
 
     fn remember(&mut self, message: &Message) {

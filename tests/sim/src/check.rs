@@ -1,15 +1,15 @@
 //! The invariants that must hold after a run, and the procedure that drives its requests to completion.
 
+use crate::approvers::BundleApprovers;
 use crate::cluster::Cluster;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::heartbeat::checkpoint;
 use crate::journal::RequestKey;
-use crate::approvers::BundleApprovers;
 use prost::Message as _;
 use secp256k1::{XOnlyPublicKey, schnorr};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_audit::verify::{BundleRules, TrustedInputs, ExportedLog, Report, verify_log, verify_partial};
+use tally_audit::verify::{BundleRules, ExportedLog, Report, TrustedInputs, verify_log, verify_partial};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::evidence::shared_bucket;
 use tally_domain::key::KeyState;
@@ -47,7 +47,9 @@ impl Cluster {
             for (request, row) in journal.all_attempts() {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
                 let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("a stored certificate");
-                let Ok(body) = self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)) else {
+                let Ok(body) =
+                    self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster))
+                else {
                     violations.push(format!("I7: {name} released under an invalid quorum certificate"));
                     continue;
                 };
@@ -76,13 +78,17 @@ impl Cluster {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
                 let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("a stored certificate");
                 // `verify_certificates` reports those that fail verification.
-                certified.extend(self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)));
+                certified.extend(
+                    self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)),
+                );
             }
         }
         let violations: Vec<_> = (certified.iter().enumerate())
             .flat_map(|(i, a)| certified.iter().skip(i + 1).map(move |b| (a, b)))
             .filter(|(a, b)| shared_bucket(a, b).is_some())
-            .map(|(a, b)| format!("I4: requests {} and {} reserved the same unit of the limit", a.request_id, b.request_id))
+            .map(|(a, b)| {
+                format!("I4: requests {} and {} reserved the same unit of the limit", a.request_id, b.request_id)
+            })
             .collect();
         self.history.violations.extend(violations);
     }
@@ -139,12 +145,14 @@ impl Cluster {
         let verified = admit::verify_intent(&self.world.bundle, envelope.clone()).expect("an honest intent");
         let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
         let Ok(result) = check(bytes, &subject, self.world.bundle.roster()) else { return false };
-        subject.jobs().iter().zip(result.iter_signatures()).all(|(job, (signature, public_key, _))| match record.scheme {
-            Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
-                .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
-            // The audit verifier checks these again, together with the logs.
-            Scheme::EcdsaSecp256k1 => !result.signed_payload.is_empty(),
-            Scheme::Taproot => bip340_verifies(public_key, job.to_sign.message(), &signature.bytes),
+        subject.jobs().iter().zip(result.iter_signatures()).all(|(job, (signature, public_key, _))| {
+            match record.scheme {
+                Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
+                    .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
+                // The audit verifier checks these again, together with the logs.
+                Scheme::EcdsaSecp256k1 => !result.signed_payload.is_empty(),
+                Scheme::Taproot => bip340_verifies(public_key, job.to_sign.message(), &signature.bytes),
+            }
         })
     }
 
@@ -216,8 +224,9 @@ impl Cluster {
 
 /// Whether the call ended with a result or with an exhausted limit.
 fn is_final(response: Option<&Result<Vec<u8>, Refusal>>) -> bool {
-    response
-        .is_some_and(|response| response.as_ref().map_or_else(|refusal| refusal.reason == Reason::VelocityLimit, |_| true))
+    response.is_some_and(|response| {
+        response.as_ref().map_or_else(|refusal| refusal.reason == Reason::VelocityLimit, |_| true)
+    })
 }
 
 /// The request that an envelope names.

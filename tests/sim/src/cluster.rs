@@ -3,15 +3,15 @@
 use crate::approve::PendingVerdict;
 use crate::byzantine::{MaliciousMember, Message, read};
 use crate::drive::Inbound;
-use crate::malicious_leader::MaliciousLeader;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::guards::Guard;
-use crate::state_sync::PageTamper;
 use crate::history::History;
 use crate::journal::Journal;
+use crate::malicious_leader::MaliciousLeader;
 use crate::node::{Call, Node};
 use crate::packet::{Body, Packet};
+use crate::state_sync::PageTamper;
 use crate::tasks::{SharedCluster, Timers};
 use crate::world::{START_OF_TIME, World};
 use rand::rngs::StdRng;
@@ -19,7 +19,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal, UnixMillis};
 use tally_signer::member::ProposalResponse;
 
@@ -297,7 +297,9 @@ impl Cluster {
         self.live(&to).unreachable.remove(&from);
         match body {
             Body::Session { key, bytes } => self.deliver_to_session(&to, from, key, Inbound::Message(bytes)),
-            Body::VoteReply { key, response } => self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(response))),
+            Body::VoteReply { key, response } => {
+                self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(response)))
+            }
             Body::Propose { .. }
             | Body::Presign { .. }
             | Body::Vote { .. }

@@ -3,8 +3,8 @@
 
 use crate::cluster::{Cluster, Interruption};
 use crate::journal::RequestKey;
-use tally_audit::event::{Origin, EventBody};
-use tally_domain::ports::store::{ReserveId, WriteBatch, Write};
+use tally_audit::event::{EventBody, Origin};
+use tally_domain::ports::store::{ReserveId, Write, WriteBatch};
 use tally_domain::{NodeName, Refusal};
 use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::recovery::stored_result;
@@ -18,7 +18,8 @@ impl Cluster {
     /// Returns the write batch that reserves the request ID and logs the intent.
     pub(crate) fn received_batch(&mut self, at: &NodeName, verified: &VerifiedIntent, from: &Origin) -> WriteBatch {
         let (envelope, digest, now) = (verified.envelope().clone(), verified.digest(), self.clock(at));
-        let entry = self.live(at).boot.log_entry(now, EventBody::IntentReceived { envelope, from: from.clone(), digest });
+        let entry =
+            self.live(at).boot.log_entry(now, EventBody::IntentReceived { envelope, from: from.clone(), digest });
         WriteBatch { writes: vec![self.reserve_id(verified)], log_entries: vec![entry] }
     }
 

@@ -8,17 +8,17 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use tally_domain::ports::store::{BanRow, WriteBatch, Write};
+use tally_domain::ports::store::{BanRow, Write, WriteBatch};
 use tally_domain::{Digest, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::Presigned;
-use tally_signer::reservations::BucketConflict;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{NoVote, read_vote};
 use tally_signer::member::VoteOutcome;
 use tally_signer::presign::{self, PresignSession};
+use tally_signer::reservations::BucketConflict;
 use tally_signer::result::SignResult;
-use tally_signer::session::{self, Action, SessionExit, FailedSession, Failure, Members, SessionError, ban_batch};
-use tally_signer::sign_session::{Event, QuorumWait, SignSession, SignInputs};
+use tally_signer::session::{self, Action, FailedSession, Failure, Members, SessionError, SessionExit, ban_batch};
+use tally_signer::sign_session::{Event, QuorumWait, SignInputs, SignSession};
 
 /// Maximum size of a message that is buffered for a session that is not open yet. It fits a handshake.
 const EARLY_BYTES_MAX: usize = 256;
@@ -46,7 +46,12 @@ pub(crate) fn check_id(session: SessionKey) -> Digest {
 
 impl Cluster {
     /// Opens a session, and gives it the messages that came before it.
-    pub(crate) fn open_inbox(&mut self, at: &NodeName, session: SessionKey, members: &Members) -> Result<InboxHandle, Refusal> {
+    pub(crate) fn open_inbox(
+        &mut self,
+        at: &NodeName,
+        session: SessionKey,
+        members: &Members,
+    ) -> Result<InboxHandle, Refusal> {
         let live = self.live(at);
         if live.inboxes.get(&session).and_then(Weak::upgrade).is_some() {
             return Err(Refusal::malformed("session"));
@@ -159,7 +164,11 @@ pub(crate) async fn drive(
 }
 
 /// Runs a presigning session to completion.
-pub(crate) async fn drive_presigning(host: &SimHost, inbox: InboxHandle, start: presign::PresignInputs) -> Result<(), FailedSession> {
+pub(crate) async fn drive_presigning(
+    host: &SimHost,
+    inbox: InboxHandle,
+    start: presign::PresignInputs,
+) -> Result<(), FailedSession> {
     let key = start.record.name.clone();
     host.with(|cluster, _| cluster.history.record_session_key(inbox.session, &key));
     let mut rng = host.with(|cluster, _| cluster.presigning_rng());
@@ -276,7 +285,8 @@ impl SessionExit for SimExit {
     }
 
     fn send_abort(&self, to: &NodeName) {
-        self.host.with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.inbox.session, self.abort.clone()));
+        self.host
+            .with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.inbox.session, self.abort.clone()));
     }
 }
 

@@ -8,13 +8,13 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::{Origin, EventBody};
-use tally_domain::ports::store::{ReserveId, WriteBatch, Write};
+use tally_audit::event::{EventBody, Origin};
+use tally_domain::ports::store::{ReserveId, Write, WriteBatch};
 use tally_domain::{NodeName, PartyIndex, Refusal, Scheme, Threshold};
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::Freezes;
-use tally_signer::keygen_session::{CreatedKey, KeygenSession, KeygenInputs, activate_batch};
+use tally_signer::keygen_session::{CreatedKey, KeygenInputs, KeygenSession, activate_batch};
 use tally_signer::request::Permit;
 use tally_signer::session::{Action, Members, SessionError};
 use tally_signer::sign_session::Event;
@@ -205,7 +205,8 @@ impl KeygenRun {
         self.boots.insert(name.clone(), boot.clone());
         let signers = &self.world.names[..self.world.signers];
         let threshold = Threshold::new(t, signers.len().try_into().expect("few nodes")).expect("a threshold");
-        let verified = admit::verify_intent(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
+        let verified =
+            admit::verify_intent(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
         let permit = admit::admit_create(verified, None, &Freezes::default(), name, &self.world.bundle, START_OF_TIME)
             .and_then(Permit::start_uncharged)
             .expect("a permitted key");

@@ -1,11 +1,11 @@
-//! Guards that a test switches off, to show that the checks of a run notice it. The switches are on the simulator's side
-//! of the ports: no shipped program has one.
+//! Guards that a test switches off, to show that the checks of a run notice it. The switches are on the simulator's
+//! side of the ports: no shipped program has one.
 
 use crate::cluster::Cluster;
 use crate::journal::RequestKey;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tally_domain::ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, Write, WriteBatch};
 use tally_domain::{KeyName, NodeName};
 
 /// How often a write without fsync finds that the operating system has flushed the writes before it.
@@ -22,7 +22,8 @@ pub enum Guard {
     Ban,
     /// Without it, a node overlooks its votes, and a second vote for an attempt replaces the first.
     SingleVote,
-    /// Without it, a node draws the same one-time material in every session. Only for FROST: `dkls23-core` draws its own.
+    /// Without it, a node draws the same one-time material in every session. Only for FROST: `dkls23-core` draws its
+    /// own.
     SingleUse,
     /// Without it, every refill puts the same presignatures into the pools, as if they were never taken out. Only for
     /// FROST.
@@ -54,7 +55,8 @@ impl Cluster {
 
     /// Whether a new machine continues as if this sync source had no data.
     pub(crate) fn skips_source(&self, sync_source: &NodeName) -> bool {
-        self.disabled_guard == Some(Guard::Learning) || self.disabled_guard == Some(Guard::EveryTeller) && !self.is_up(sync_source)
+        self.disabled_guard == Some(Guard::Learning)
+            || self.disabled_guard == Some(Guard::EveryTeller) && !self.is_up(sync_source)
     }
 
     /// See [`Guard::ToldAttempts`].
@@ -84,15 +86,22 @@ impl Cluster {
         let node = self.nodes.get_mut(at).expect("a node");
         match self.disabled_guard {
             Some(Guard::ClaimCheck) => {
-                match node.journal.commit(WriteBatch { writes: batch.writes.clone(), log_entries: batch.log_entries.clone() }) {
-                    Err(Conflict::Reservation { .. }) => batch.writes.retain(|write| !matches!(write, Write::ReserveBudget { .. })),
+                match node
+                    .journal
+                    .commit(WriteBatch { writes: batch.writes.clone(), log_entries: batch.log_entries.clone() })
+                {
+                    Err(Conflict::Reservation { .. }) => {
+                        batch.writes.retain(|write| !matches!(write, Write::ReserveBudget { .. }))
+                    }
                     done => return done,
                 }
             }
             Some(Guard::Fsync) if node.flushed.is_none() || self.rng.random_bool(FLUSHED) => {
                 node.flushed = Some(node.journal.clone());
             }
-            Some(Guard::SingleUseOfPresignature) => batch.writes.retain(|write| !matches!(write, Write::SpendPresignature(_))),
+            Some(Guard::SingleUseOfPresignature) => {
+                batch.writes.retain(|write| !matches!(write, Write::SpendPresignature(_)))
+            }
             Some(Guard::SingleVote) => {
                 for write in &batch.writes {
                     if let Write::Vote { attempt, .. } = write {
@@ -112,7 +121,11 @@ impl Cluster {
 
     /// The generator from which a session draws its one-time material.
     pub(crate) fn session_rng(&mut self) -> StdRng {
-        if self.disabled_guard == Some(Guard::SingleUse) { StdRng::seed_from_u64(0) } else { StdRng::from_rng(&mut self.rng) }
+        if self.disabled_guard == Some(Guard::SingleUse) {
+            StdRng::seed_from_u64(0)
+        } else {
+            StdRng::from_rng(&mut self.rng)
+        }
     }
 
     /// The same for a session that makes presignatures.

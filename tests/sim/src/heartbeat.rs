@@ -11,7 +11,9 @@ use tally_domain::boot::BootCert;
 use tally_domain::ports::store::PeerHead;
 use tally_domain::restored::LastLogEntry;
 use tally_domain::{Digest, Incarnation, NodeName};
-use tally_signer::fence::{CurrentState, HeartbeatContent, HeartbeatVerdict, PeerRecord, ConsistencyProof, find_lost_state, may_resume};
+use tally_signer::fence::{
+    ConsistencyProof, CurrentState, HeartbeatContent, HeartbeatVerdict, PeerRecord, find_lost_state, may_resume,
+};
 use tally_signer::member::ProposalResponse;
 
 /// A node's record of another one, on its disk.
@@ -71,7 +73,11 @@ impl Cluster {
 
     /// Whether a node may take part: it has not found itself restored, or enough operators have accepted it.
     pub fn may_take_part(&self, name: &NodeName) -> bool {
-        !self.heartbeats_enabled || may_resume(self.journal(name).peers.values().map(|peer_state| &peer_state.record), self.world.names.len())
+        !self.heartbeats_enabled
+            || may_resume(
+                self.journal(name).peers.values().map(|peer_state| &peer_state.record),
+                self.world.names.len(),
+            )
     }
 
     /// Whether `at` takes messages of `from`: it may take part itself, and has not fenced `from`.
@@ -87,12 +93,16 @@ impl Cluster {
     /// immediately.
     pub(crate) fn send_last_entry(&mut self, from: &NodeName, to: &NodeName, body: &Body) {
         let carries_entry = match body {
-            Body::Propose { request, .. } => request.proposal.pooled.as_ref().is_some_and(|pooled| pooled.offer.is_some()),
+            Body::Propose { request, .. } => {
+                request.proposal.pooled.as_ref().is_some_and(|pooled| pooled.offer.is_some())
+            }
             Body::ProposeReply { response, .. } => matches!(response, Ok(ProposalResponse::Signed(_))),
             Body::Session { .. } | Body::VoteReply { .. } | Body::RecoverReply { .. } | Body::Complete { .. } => true,
             _ => false,
         };
-        let Some(live) = self.nodes[from].live.as_ref().filter(|_| self.heartbeats_enabled && carries_entry && self.is_up(to)) else {
+        let Some(live) =
+            self.nodes[from].live.as_ref().filter(|_| self.heartbeats_enabled && carries_entry && self.is_up(to))
+        else {
             return;
         };
         let entries = self.journal(from).entries();
@@ -116,7 +126,8 @@ impl Cluster {
         let (current, note) = checkpoint(self, from, self.journal(from).entries());
         let peer_state = self.peer_state(to, from).clone();
         let known = peer_state.head.map_or(0, |head| head.size).min(current.size);
-        let proof = ConsistencyProof { from: known, hashes: consistency_proof(&log, known).expect("a size that the log has") };
+        let proof =
+            ConsistencyProof { from: known, hashes: consistency_proof(&log, known).expect("a size that the log has") };
         let heartbeat = HeartbeatContent { cert: &cert, earlier: &[], log: &current, proof: Some(&proof) };
         let verdict = peer_state.record.evaluate(roster, peer_state.last, peer_state.head.as_ref(), &heartbeat);
         let stored = self.peer_state(to, from);

@@ -1,22 +1,22 @@
 //! The history of everything that the nodes have sent. Each message from an honest node is checked against its disk at
 //! that moment.
 
+use crate::approvers::{DESK, enough};
 use crate::byzantine::{Message, read};
 use crate::decisions::request_key;
 use crate::journal::RequestKey;
 use crate::node::{Node, SessionKey};
 use crate::packet::Body;
-use crate::approvers::{DESK, enough};
 use crate::world::{Limit, World};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
-use tally_domain::reservation::Claimant;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Conflict, WriteBatch, Write};
+use tally_domain::ports::store::{Conflict, Write, WriteBatch};
+use tally_domain::reservation::Claimant;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
-use tally_domain::{Attempt, Digest, Intent, KeyName, BucketReservation, NodeName, Refusal, UnixMillis};
+use tally_domain::{Attempt, BucketReservation, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_signer::approval::envelope_of;
 use tally_signer::member::{ProposalResponse, VoteOutcome};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
@@ -102,7 +102,7 @@ impl History {
     /// Records a write that the store refused. A race with another request, an approver, a freeze or a roster change
     /// explains some conflicts. The node's own checks should prevent all others.
     pub(crate) fn record_conflict(&mut self, at: &NodeName, conflict: &Conflict) {
-        use Conflict::{Reservation, Frozen, Syncing, OtherBundle, Rejected, RequestDigest};
+        use Conflict::{Frozen, OtherBundle, Rejected, RequestDigest, Reservation, Syncing};
         if !matches!(conflict, RequestDigest | Reservation { .. } | Rejected(_) | Frozen(..) | OtherBundle | Syncing) {
             self.record_violation(format!("{at} attempted a write that its store must reject: {conflict}"));
         }
@@ -160,14 +160,16 @@ impl History {
                 self.check_partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
                 self.check_used_once(from, part_of(from, vote.nonce_binding), reply.partial.clone());
             }
-            Body::ProposeReply { response: Ok(ProposalResponse::PresignatureMissing), .. } => self.count("presignature missing"),
-            Body::VoteReply { response: Ok(VoteOutcome::Vote(vote)), .. } => self.check_non_signer_vote(from, node, vote),
+            Body::ProposeReply { response: Ok(ProposalResponse::PresignatureMissing), .. } => {
+                self.count("presignature missing")
+            }
+            Body::VoteReply { response: Ok(VoteOutcome::Vote(vote)), .. } => {
+                self.check_non_signer_vote(from, node, vote)
+            }
             Body::VoteReply { response: Ok(VoteOutcome::Conflict(_)), .. }
             | Body::ProposeReply { response: Ok(ProposalResponse::Conflict(_)), .. } => self.count("collision"),
             Body::Vote { .. } => self.count("vote request"),
-            Body::Verdicts { envelope, verdicts, .. } => {
-                self.check_gossiped_verdicts(from, node, envelope, verdicts)
-            }
+            Body::Verdicts { envelope, verdicts, .. } => self.check_gossiped_verdicts(from, node, envelope, verdicts),
             Body::ProposeReply { .. }
             | Body::Presign { .. }
             | Body::PresignReply { .. }
@@ -184,7 +186,13 @@ impl History {
     }
 
     /// A signing session begins at a node, with a presignature from its pool or without.
-    pub(crate) fn record_session(&mut self, at: &NodeName, session: SessionKey, start: &SignInputs, presignature: Option<Digest>) {
+    pub(crate) fn record_session(
+        &mut self,
+        at: &NodeName,
+        session: SessionKey,
+        start: &SignInputs,
+        presignature: Option<Digest>,
+    ) {
         let verified = start.reserved.permit().subject().verified();
         self.record_session_key(session, &verified.intent().key);
         self.parts.insert((at.clone(), session), (at.clone(), request_key(verified), start.attempt));
@@ -267,7 +275,12 @@ impl History {
         let spent = |write: &Write| {
             let Write::Release { certificate, .. } = write else { return None };
             let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("an own certificate");
-            let body = self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)).expect("an own certificate");
+            let body = self
+                .world
+                .bundle
+                .roster()
+                .verify_with_history(|past_roster| certificate.open(past_roster))
+                .expect("an own certificate");
             let units = body.reservations.as_ref()?.buckets().iter().map(BucketReservation::amount).sum();
             Some(ChargedRelease { at, by: body.claimant(), units })
         };

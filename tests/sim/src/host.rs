@@ -11,21 +11,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::reservation::BucketLedger;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
-use tally_domain::{Charge, Digest, Intent, KeyName, BucketId, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::ports::store::{AttemptRow, BanRow, Write, WriteBatch};
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{BucketId, Charge, Digest, Intent, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
-use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
+use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::boot::BootIdentity;
 use tally_signer::checks;
-use tally_signer::reservations::FreeBudget;
-use tally_signer::reservations::holds::Holds;
-use tally_signer::reservations::buckets::LimitBuckets;
 use tally_signer::freeze::Freezes;
 use tally_signer::host::{Host, KeyWithState, SessionKey};
 use tally_signer::presign::Pool;
+use tally_signer::reservations::FreeBudget;
+use tally_signer::reservations::buckets::LimitBuckets;
+use tally_signer::reservations::holds::Holds;
 use tally_signer::session::{Failure, Members};
 use tally_signer::veto::while_bundle_active;
 
@@ -110,7 +110,9 @@ impl Host for SimHost {
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.with(|cluster, at| if cluster.checks_reservations(at) { cluster.live(at).holds.clone() } else { Arc::default() })
+        self.with(
+            |cluster, at| if cluster.checks_reservations(at) { cluster.live(at).holds.clone() } else { Arc::default() },
+        )
     }
 
     fn try_lock(&self, intent: &Intent) -> Option<Rc<()>> {
@@ -174,7 +176,8 @@ impl Host for SimHost {
 
 impl LimitBuckets for SimHost {
     fn with_ledger<T>(&self, bucket: BucketId, read: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal> {
-        let ledger = self.with(|cluster, at| cluster.checks_reservations(at).then(|| cluster.journal(at).bucket(&bucket)));
+        let ledger =
+            self.with(|cluster, at| cluster.checks_reservations(at).then(|| cluster.journal(at).bucket(&bucket)));
         Ok(read(&ledger.unwrap_or_default()))
     }
 

@@ -2,9 +2,9 @@
 //! write batch, while a committed one survives to the next start.
 
 mod apply;
-mod state_sync;
 mod port;
 mod rows;
+mod state_sync;
 
 pub use port::JournalStore;
 
@@ -14,13 +14,15 @@ use rows::Rows;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::reservation::BucketLedger;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, RequestRow, RequestState,
-    ReserveId, WriteBatch, StoreError, PendingApprovalRow, Write,
+    ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, PendingApprovalRow,
+    RequestRow, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
-use tally_domain::{Attempt, Digest, Freeze, Incarnation, KeyName, BucketId, NodeName, ApproverName, RequestId, Tenant};
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{
+    ApproverName, Attempt, BucketId, Digest, Freeze, Incarnation, KeyName, NodeName, RequestId, Tenant,
+};
 use tally_signer::freeze::{Freezes, SignedFreeze};
 
 /// A request's name.

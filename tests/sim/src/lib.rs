@@ -13,8 +13,8 @@
 //! request that was rejected or has too few approvals. A request's result never changes (I14). The audit logs verify
 //! together (I15). Every request completes once the faults stop.
 //!
-//! Does not: use sockets, files, clocks, threads, or any code of `apps/node/`. `dkls23-core` draws its own randomness, so
-//! with ECDSA keys a seed fixes the schedule but not the bytes.
+//! Does not: use sockets, files, clocks, threads, or any code of `apps/node/`. `dkls23-core` draws its own randomness,
+//! so with ECDSA keys a seed fixes the schedule but not the bytes.
 //!
 //! These parts are the simulator's own, so a run proves nothing about their counterparts in `apps/node/`:
 //! - the ports (`host`), the handlers that verify an intent (`serve`), and the loop that carries out a session's
@@ -34,15 +34,15 @@
     reason = "a simulation is a test: whatever cannot be must end the run loudly"
 )]
 
+pub mod approvers;
 pub mod byzantine;
 pub mod check;
 pub mod cluster;
-pub mod malicious_leader;
 pub mod faults;
 pub mod genesis;
 pub mod history;
 pub mod journal;
-pub mod approvers;
+pub mod malicious_leader;
 pub mod shares;
 pub mod world;
 
@@ -50,21 +50,21 @@ mod approve;
 mod decisions;
 mod drive;
 mod freeze;
-mod heartbeat;
 mod guards;
-mod state_sync;
+mod heartbeat;
 mod host;
 mod node;
 mod packet;
 mod presign;
 mod roster;
 mod serve;
+mod state_sync;
 mod tasks;
 
 pub use byzantine::Behaviour;
 pub use cluster::Cluster;
-pub use malicious_leader::Attack;
 pub use faults::Faults;
 pub use genesis::{Genesis, Silence};
 pub use guards::Guard;
+pub use malicious_leader::Attack;
 pub use world::World;

@@ -2,11 +2,11 @@
 //! messages. It leads any number of concurrent sessions, ignores its earlier votes, computes charges that suit it, and
 //! equivocates. Its own state machines accept its false inputs, so only the checks of honest nodes can stop it.
 
-mod reservations;
-mod tamper;
 mod attack;
 mod propose;
+mod reservations;
 mod session;
+mod tamper;
 
 pub use attack::Attack;
 
@@ -16,9 +16,9 @@ use crate::packet::{Body, Packet};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
-use tally_domain::{Reservations, NodeName, Reason, Refusal};
+use tally_domain::{NodeName, Reason, Refusal, Reservations};
 use tally_signer::session::Members;
-use tally_signer::sign_session::{SignSession, SignInputs};
+use tally_signer::sign_session::{SignInputs, SignSession};
 
 /// An honest node's response to the malicious leader.
 #[derive(Debug, Clone)]
@@ -139,11 +139,15 @@ impl Cluster {
         };
         let Packet { from, to, body } = packet;
         match body {
-            Body::Session { key, bytes } if attacker.sessions.contains_key(&key) => self.on_session_message(&from, key, bytes),
+            Body::Session { key, bytes } if attacker.sessions.contains_key(&key) => {
+                self.on_session_message(&from, key, bytes)
+            }
             Body::ProposeReply { rpc, response } if attacker.rpcs.contains_key(&rpc) => {
                 self.on_proposal_response(&from, rpc, response)
             }
-            Body::VoteReply { key, response } if attacker.sessions.contains_key(&key) => self.on_vote_response(&from, key, response),
+            Body::VoteReply { key, response } if attacker.sessions.contains_key(&key) => {
+                self.on_vote_response(&from, key, response)
+            }
             body => return Some(Packet { from, to, body }),
         }
         None

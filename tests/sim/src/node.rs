@@ -10,14 +10,14 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{ClusterId, Incarnation, KeyName, NodeName, SecretBytes, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::reservations::holds::Holds;
-use tally_signer::state_sync;
 pub(crate) use tally_signer::host::SessionKey;
 use tally_signer::presign::Pool;
+use tally_signer::reservations::holds::Holds;
+use tally_signer::state_sync;
 
 /// Names a client's call.
 pub(crate) type Call = u64;
@@ -116,7 +116,8 @@ impl RunningNode {
 
     /// Notes a key of which this node has no share.
     pub(crate) fn note_key(&mut self, record: KeyRecord) {
-        self.keys.insert(record.name.clone(), LoadedKey { record: Arc::new(record), state: KeyState::Active, share: None });
+        self.keys
+            .insert(record.name.clone(), LoadedKey { record: Arc::new(record), state: KeyState::Active, share: None });
     }
 
     /// All keys.
@@ -146,7 +147,8 @@ pub(crate) fn next_incarnation(
     let signature = identity.sign(&uncertified.to_sign());
     let boot = uncertified.certify(identity.verifying_key().to_string(), signature);
     let event = EventBody::Boot { boot_cert: boot.cert().clone(), bundle: bundle.digest(), version: "sim".into() };
-    let writes = [Write::Incarnation(incarnation)].into_iter().chain(state_sync::begin(bundle.roster(), name)).collect();
+    let writes =
+        [Write::Incarnation(incarnation)].into_iter().chain(state_sync::begin(bundle.roster(), name)).collect();
     let batch = WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] };
     journal.commit(batch).expect("the next start follows the last");
     boot

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tally_domain::{NodeName, Refusal};
 use tally_signer::host::Host as _;
 use tally_signer::lead::LeaderHost as _;
-use tally_signer::presign::{self, PresignParams, Pool, PresignHost, PresignInputs};
+use tally_signer::presign::{self, Pool, PresignHost, PresignInputs, PresignParams};
 use tally_signer::session::FailedSession;
 
 /// Presignatures of a key at each leader: few, so that pools run empty and are filled again within a run.

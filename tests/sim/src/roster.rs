@@ -11,7 +11,7 @@ use prost::Message as _;
 use rand::RngExt as _;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::quorum::{BadRosterChange, RosterChange, check_successor};
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{Digest, NodeName};

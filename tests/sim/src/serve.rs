@@ -70,7 +70,10 @@ impl SimHost {
                 reply(Body::RecoverReply { rpc, response });
             }
             Body::SyncPage { rpc, cursor } => {
-                reply(Body::SyncPageReply { rpc, response: self.with(|cluster, at| cluster.serve_page(at, from, &cursor)) });
+                reply(Body::SyncPageReply {
+                    rpc,
+                    response: self.with(|cluster, at| cluster.serve_page(at, from, &cursor)),
+                });
             }
             Body::Probe { rpc } => reply(Body::ProbeReply { rpc }),
             // The announcing node does not wait for an answer.
@@ -83,7 +86,11 @@ impl SimHost {
         admit::verify_intent(&self.bundle(), envelope.clone())
     }
 
-    async fn join(&self, leader: &NodeName, request: &ProposeRequest) -> Result<ProposalResponse<JoinedSession<Self>>, Refusal> {
+    async fn join(
+        &self,
+        leader: &NodeName,
+        request: &ProposeRequest,
+    ) -> Result<ProposalResponse<JoinedSession<Self>>, Refusal> {
         member::check_signer(self.bundle().roster(), self.name())?;
         member::check_same_bundle(self.name(), self.bundle().digest(), leader, &request.bundle.0)?;
         member::check_attempt_number(request.proposal.attempt)?;
@@ -118,6 +125,7 @@ impl SimHost {
         }
         let received = self.with(|cluster, at| cluster.received_batch(at, &verified, &Origin::Peer(from.clone())));
         let (key, bundle) = (self.key(&verified.intent().key), self.bundle());
-        self.commit(member::result_batch(received, &verified, key, result, bundle.roster(), &self.boot, self.now())?).await
+        self.commit(member::result_batch(received, &verified, key, result, bundle.roster(), &self.boot, self.now())?)
+            .await
     }
 }

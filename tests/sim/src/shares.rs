@@ -17,17 +17,17 @@ use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
-use tally_domain::ports::store::{EpochWrite, WriteBatch, Store as _, Write};
+use tally_domain::ports::store::{EpochWrite, Store as _, Write, WriteBatch};
 use tally_domain::{NodeName, SecretBytes};
 use tally_mpc::BareShare;
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
-use tally_signer::freeze::Freezes;
 use tally_signer::evaluate::KeyView;
+use tally_signer::freeze::Freezes;
 use tally_signer::request::ClearedPermit;
 use tally_signer::session::Action;
 use tally_signer::shares::plan::{NextAction, Report, Reports};
-use tally_signer::shares::session::{PreparedRecord, SharesSession, SharesInputs};
+use tally_signer::shares::session::{PreparedRecord, SharesInputs, SharesSession};
 use tally_signer::shares::switch::CertifiedEpoch;
 use tally_signer::shares::{ChangeShares, admit_change};
 use tally_signer::sign_session::Event;
@@ -62,8 +62,9 @@ impl ShareChangeRun {
     pub fn new(genesis: &Genesis, seed: u64) -> Self {
         let (world, mut disks, mut rng) =
             (genesis.world.clone(), genesis.journals.clone(), StdRng::seed_from_u64(seed));
-        let boot =
-            |(name, disk): (&NodeName, _)| (name.clone(), Arc::new(next_incarnation(disk, &world, name, &rng.random(), NOW)));
+        let boot = |(name, disk): (&NodeName, _)| {
+            (name.clone(), Arc::new(next_incarnation(disk, &world, name, &rng.random(), NOW)))
+        };
         let (boots, first) = (disks.iter_mut().map(boot).collect(), genesis.created.record.clone());
         let (copies, prepared, certified) = (vec![disks[&world.names[0]].clone()], Vec::new(), Vec::new());
         Self {
@@ -184,7 +185,11 @@ impl ShareChangeRun {
         let (mut reports, own) = (self.reports(), self.active(node));
         // Skip verifying reports that contain nothing new.
         reports.retain(|_, report| {
-            report.certificate.as_ref().and_then(|certificate| certificate.holders.claimed()).is_some_and(|record| record != own)
+            report
+                .certificate
+                .as_ref()
+                .and_then(|certificate| certificate.holders.claimed())
+                .is_some_and(|record| record != own)
         });
         let rows = self.disks[node].as_store().key_epochs(&own.name).expect("rows");
         if let Some(newest) = CertifiedEpoch::newest(&own.name, &reports, &rows, self.world.bundle.roster()) {
@@ -201,7 +206,8 @@ impl ShareChangeRun {
     fn admit(&mut self, node: &NodeName, request: &Envelope) -> Option<Arc<ClearedPermit<ChangeShares>>> {
         let (bundle, active) = (&self.world.bundle, self.active(node));
         let verified = admit::verify_intent(bundle, request.clone()).expect("an honest intent");
-        let permit = admit_change(verified, KeyView::Threshold(&active), &Freezes::default(), node, bundle, NOW).ok()?;
+        let permit =
+            admit_change(verified, KeyView::Threshold(&active), &Freezes::default(), node, bundle, NOW).ok()?;
         self.commit(node, reserve_id(&permit, &self.boots[node]));
         permit.start_uncharged().ok().map(Arc::new)
     }
@@ -227,7 +233,8 @@ impl ShareChangeRun {
         self.reachable().iter().for_each(|node| self.catch_up(node));
         let (request, reports) = (self.request(&self.active(leader)), self.reports());
         let leader_permit = self.admit(leader, &request)?;
-        let next = leader_permit.operation().next(leader, &reports, &BTreeSet::new(), self.world.bundle.roster(), NOW).ok()?;
+        let next =
+            leader_permit.operation().next(leader, &reports, &BTreeSet::new(), self.world.bundle.roster(), NOW).ok()?;
         let NextAction::Deal(mut proposal) = next else { panic!("shares of a new request") };
         if self.is_malicious(leader) {
             proposal.epoch.0 = leader_permit.operation().from().epoch.0 + 1;
@@ -237,7 +244,8 @@ impl ShareChangeRun {
             let permit = self.admit(&node, &request)?;
             let members = permit.operation().members(&proposal, &node, NOW).ok()?;
             let share = self.share(&node, permit.operation().from()).filter(|_| proposal.dealers.contains(&node));
-            let start = SharesInputs { permit, boot: self.boots[&node].clone(), proposal: proposal.clone(), members, share };
+            let start =
+                SharesInputs { permit, boot: self.boots[&node].clone(), proposal: proposal.clone(), members, share };
             let (mut session, first) = SharesSession::start(start, &mut self.rng);
             self.run_actions(&node, &mut session, first, &mut packets)?;
             sessions.insert(node, session);
@@ -251,7 +259,9 @@ impl ShareChangeRun {
                     ready = ready.or(done);
                     sessions.insert(to, session);
                 }
-                Err(error) => assert!(session.fail(&error, NOW).culprits.iter().all(|c| self.is_malicious(c)), "{error:?}"),
+                Err(error) => {
+                    assert!(session.fail(&error, NOW).culprits.iter().all(|c| self.is_malicious(c)), "{error:?}")
+                }
             }
         }
         Some((request, ready?))
@@ -300,6 +310,7 @@ impl ShareChangeRun {
             }
             any = Some(permit);
         }
-        self.certified.extend(any.and_then(|permit| permit.certify(record, responses, self.world.bundle.roster()).ok()));
+        self.certified
+            .extend(any.and_then(|permit| permit.certify(record, responses, self.world.bundle.roster()).ok()));
     }
 }

@@ -7,14 +7,14 @@ use crate::tasks::SimHost;
 use crate::world::machine_identity;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_domain::ports::store::{WriteBatch, Store};
+use tally_domain::ports::store::{Store, WriteBatch};
 use tally_domain::{Freeze, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::{SignedFreeze, unfreeze_batch};
-use tally_signer::state_sync::page::Page;
-use tally_signer::state_sync::{self, CertifiedKey, SyncHost, KeyControl};
 use tally_signer::host::Host;
+use tally_signer::state_sync::page::Page;
+use tally_signer::state_sync::{self, CertifiedKey, KeyControl, SyncHost};
 
 /// The rows per page, few enough that a run's requests need several pages.
 const PAGE_ROWS: u32 = 2;
@@ -53,11 +53,17 @@ impl Cluster {
     }
 
     /// Returns a sync source's response.
-    pub(crate) fn serve_page(&mut self, at: &NodeName, requester: &NodeName, cursor: &[u8]) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn serve_page(
+        &mut self,
+        at: &NodeName,
+        requester: &NodeName,
+        cursor: &[u8],
+    ) -> Result<Vec<u8>, Refusal> {
         let bundle = self.bundle_at(if self.disabled_guard == Some(Guard::TellAfterChange) { requester } else { at });
         let identity = machine_identity(requester, self.journal(requester).machine).verifying_key().to_string();
         let store = self.journal(at).as_store();
-        let bytes = state_sync::build_page(&store, bundle.roster(), (requester, &identity), cursor, PAGE_ROWS, self.clock(at))?;
+        let bytes =
+            state_sync::build_page(&store, bundle.roster(), (requester, &identity), cursor, PAGE_ROWS, self.clock(at))?;
         let mut page = Page::decode(bytes.as_slice()).expect("an own page");
         self.page_tampers.get(at).into_iter().for_each(|tamper| tamper(&mut page));
         if !page.reservations.is_empty() {

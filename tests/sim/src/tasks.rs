@@ -77,7 +77,10 @@ impl SimHost {
     }
 
     /// As [`Self::until`]; `None` if the scheduler draws the time-out first.
-    pub(crate) async fn until_or_timeout<T>(&self, mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>) -> Option<T> {
+    pub(crate) async fn until_or_timeout<T>(
+        &self,
+        mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>,
+    ) -> Option<T> {
         let timer = self.with(|cluster, _| cluster.timeouts.set());
         self.until(|cluster, at| ready(cluster, at).map(Some).or(timer.has_fired().then_some(None))).await
     }

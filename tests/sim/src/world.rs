@@ -1,7 +1,7 @@
 //! The fixed parts of a run: nodes with identities, clients with their keys, a bundle, and signed intents.
 
-use crate::journal::Journal;
 use crate::approvers::{self, DESK};
+use crate::journal::Journal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use tally_domain::key::change::ShareChangeParams;
 use tally_domain::roster::RosterNode;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{
-    Action, Charge, ClientId, ClusterId, ContentKind, DerivationPath, Digest, FreezeName, Intent, KeyName, KeySpec,
-    LimitId, BucketId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
+    Action, BucketId, Charge, ClientId, ClusterId, ContentKind, DerivationPath, Digest, FreezeName, Intent, KeyName,
+    KeySpec, LimitId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
 };
 use tally_policy::Bundle;
 use tally_signer::admit::SignRequest;

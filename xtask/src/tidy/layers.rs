@@ -148,7 +148,8 @@ fn check_direction(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
     let to = short_name(to);
     (!allowed.contains(&to)).then(|| {
         format!(
-            "`{from}` may not depend on `{to}`: move the code to a crate that both may use, or pass it in as an argument"
+            "`{from}` may not depend on `{to}`: move the code to a crate that both may use, or pass it in as an \
+             argument"
         )
     })
 }
@@ -183,9 +184,7 @@ fn os_randomness(dependency: &Dependency) -> Option<String> {
     } else {
         format!("feature `{}`", dependency.features.iter().find(|f| OS_RANDOMNESS.contains(&f.as_str()))?)
     };
-    Some(format!(
-        "{what} of `{name}` uses the system's randomness: leave it out and take the generator as an argument"
-    ))
+    Some(format!("{what} of `{name}` uses the system's randomness: leave it out and take the generator as an argument"))
 }
 
 fn is_in_family(name: &str, family: &str) -> bool {

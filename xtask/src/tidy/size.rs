@@ -47,7 +47,9 @@ impl Sizes {
         for function in functions(&file.lexed.tokens) {
             let Function { name, line, lines } = &function;
             if *lines > FUNCTION_LIMIT {
-                let advice = format!("`{name}` has {lines} lines; the limit is {FUNCTION_LIMIT}: split it into smaller functions");
+                let advice = format!(
+                    "`{name}` has {lines} lines; the limit is {FUNCTION_LIMIT}: split it into smaller functions"
+                );
                 findings.push(finding(*line, advice));
             } else if *lines > FUNCTION_RECOMMENDED {
                 self.long_functions.push((file.path.clone(), function));

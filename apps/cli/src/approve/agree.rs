@@ -5,7 +5,7 @@ use crate::output::field;
 use anyhow::{bail, ensure};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
-use tally_client::{Client, ClientError, PendingInfo, Refused, ApprovalInfo};
+use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, Refused};
 use tally_domain::{Reason, RequestId};
 use tally_policy::summary_digest;
 
@@ -198,11 +198,16 @@ pub mod tests {
 
     #[test]
     fn approval_text_is_shown_only_if_enough_nodes_agree_on_it() {
-        let agreed_view = agree(vec![view_from("node-1", "pay bob"), unavailable("node-2"), view_from("node-3", "pay bob")]).unwrap();
+        let agreed_view =
+            agree(vec![view_from("node-1", "pay bob"), unavailable("node-2"), view_from("node-3", "pay bob")]).unwrap();
         assert_eq!((agreed_view.text(), agreed_view.count()), ("pay bob", 2));
         assert!(agreed_view.lines().iter().any(|line| line.contains("https://node-2")));
 
-        let two = explanation(vec![view_from("node-1", "pay bob"), view_from("node-2", "pay bob"), view_from("node-3", "pay eve")]);
+        let two = explanation(vec![
+            view_from("node-1", "pay bob"),
+            view_from("node-2", "pay bob"),
+            view_from("node-3", "pay eve"),
+        ]);
         assert!(two.contains("node-1 and node-3 decode it differently") && two.contains("pay eve"), "{two}");
         let intent = changed(view_from("node-2", "pay bob"), |p| p.intent_digest = Digest([9; 32]));
         assert!(explanation(vec![view_from("node-1", "pay bob"), intent]).contains("different intents"));
@@ -211,7 +216,8 @@ pub mod tests {
         // The node shows a different text but reports the other nodes' digest.
         let mismatched = changed(view_from("node-2", "pay eve"), |p| p.summary_digest = summary_digest("pay bob"));
         assert!(
-            explanation(vec![view_from("node-1", "pay bob"), mismatched]).contains("node-2 shows a summary that does not match its digest")
+            explanation(vec![view_from("node-1", "pay bob"), mismatched])
+                .contains("node-2 shows a summary that does not match its digest")
         );
         let with_escape = view_from("node-2", "pay bob\u{1b}[2K");
         assert!(explanation(vec![view_from("node-1", "pay bob"), with_escape]).contains("control characters"));
@@ -220,7 +226,10 @@ pub mod tests {
     #[test]
     fn agreement_needs_as_many_distinct_nodes_as_signing_does() {
         assert!(explanation(vec![view_from("node-1", "pay bob"), unavailable("node-2")]).contains("2 nodes must"));
-        assert!(explanation(vec![view_from("node-1", "pay bob"), view_from("node-1", "pay bob")]).contains("only node-1 reported"));
+        assert!(
+            explanation(vec![view_from("node-1", "pay bob"), view_from("node-1", "pay bob")])
+                .contains("only node-1 reported")
+        );
         assert!(explanation(vec![unavailable("node-1"), unavailable("node-2")]).contains("https://node-2"));
         let alone = explanation(vec![view_from("node-1", "pay bob")]);
         assert!(alone.ends_with("the profile has no other endpoint: add the endpoints of more nodes"), "{alone}");
@@ -232,9 +241,10 @@ pub mod tests {
             let refused = Refused { endpoint: endpoint.clone(), reason, code, metadata, retry_after: None };
             (endpoint, Err(ClientError::Refused(Box::new(refused))))
         };
-        for responses in
-            [vec![view_from("node-1", "pay bob"), done("node-2"), unavailable("node-3")], vec![done("node-1"), unavailable("node-2")]]
-        {
+        for responses in [
+            vec![view_from("node-1", "pay bob"), done("node-2"), unavailable("node-3")],
+            vec![done("node-1"), unavailable("node-2")],
+        ] {
             let error = agree(responses).map(|_| ()).unwrap_err();
             let refused = error.downcast_ref::<ClientError>().and_then(ClientError::refused).unwrap();
             assert_eq!(refused.reason, Reason::NotWaiting);
@@ -243,6 +253,9 @@ pub mod tests {
         assert!(agree(vec![view_from("node-1", "pay bob"), done("node-2"), view_from("node-3", "pay bob")]).is_ok());
         let in_hsm = |node| changed(view_from(node, "pay bob"), |p| p.signers = 1);
         assert!(agree(vec![in_hsm("node-1"), unavailable("node-2")]).is_ok());
-        assert!(explanation(vec![unavailable("node-1"), in_hsm("node-2"), in_hsm("node-3")]).contains("its home node node-1 must"));
+        assert!(
+            explanation(vec![unavailable("node-1"), in_hsm("node-2"), in_hsm("node-3")])
+                .contains("its home node node-1 must")
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use super::agree::AgreedView;
 use std::collections::BTreeMap;
-use tally_client::{ClientError, Code, Refused, ApprovalInfo};
+use tally_client::{ApprovalInfo, ClientError, Code, Refused};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ApproverName, Reason};
@@ -42,7 +42,8 @@ pub fn identify(agreed: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Re
         let facts = [("key", key.to_string()), ("asked", eligible.join(", "))];
         return Err(refused(agreed, Reason::NotAnApprover, Code::PermissionDenied, facts));
     };
-    let Some(earlier) = agreed.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict)) else {
+    let Some(earlier) = agreed.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict))
+    else {
         return Ok(ApproverStatus::Undecided(approver));
     };
     match &earlier.key {
@@ -110,7 +111,9 @@ mod tests {
     #[test]
     fn approver_counts_once_and_is_shown_time_of_earlier_approval() {
         let again = identify(&request(), &key(1), Verdict::Approve).unwrap();
-        assert!(matches!(again, ApproverStatus::AlreadyDecided(decision) if decision.at.to_string() == "2026-11-21T22:01:00.000Z"));
+        assert!(
+            matches!(again, ApproverStatus::AlreadyDecided(decision) if decision.at.to_string() == "2026-11-21T22:01:00.000Z")
+        );
         let other_key = denial(11);
         assert_eq!((other_key.reason, &*other_key.metadata["person"]), (Reason::AlreadyApproved, "alice"));
         assert_eq!(other_key.metadata["at"], "2026-11-21T22:01:00.000Z");

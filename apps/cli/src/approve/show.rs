@@ -1,12 +1,12 @@
 //! Formats requests that are pending approval.
 
-use crate::output::{Printer, CommandOutput, field};
-use crate::policy::now;
 use crate::formatting::{remaining_time, utc};
+use crate::output::{CommandOutput, Printer, field};
+use crate::policy::now;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tally_client::{Client, PathInfo, PendingInfo, ApprovalInfo};
+use tally_client::{ApprovalInfo, Client, PathInfo, PendingInfo};
 use tally_domain::UnixMillis;
 
 /// `tally approvals`

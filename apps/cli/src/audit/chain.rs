@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tally_audit::verify::{BundleFacts, Bundles, ExportedLog, envelopes};
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, UnixMillis};
-use tally_policy::{Bundle, SignedBundle, Trust, changes, was_restrictive_in_0_1, is_restrictive};
+use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
 
 /// Returns the facts that log verification needs and the successors of the first bundle. Both are empty if the first
 /// bundle is an unsigned directory.

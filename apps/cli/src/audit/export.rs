@@ -38,7 +38,8 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportRes
     let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
     // All checkpoints before any log: the logs are checked against each other, and then end at about the same moment.
     let responses = join_all(endpoints.map(async |(endpoint, one)| (endpoint, fetch_checkpoint(one).await))).await;
-    let nodes: Vec<(NodeName, String)> = responses.iter().flat_map(|(_, response)| response).flat_map(known_peers).collect();
+    let nodes: Vec<(NodeName, String)> =
+        responses.iter().flat_map(|(_, response)| response).flat_map(known_peers).collect();
     let mut logs = Vec::new();
     for (endpoint, response) in responses {
         let (node, outcome) = match response {
@@ -80,7 +81,11 @@ async fn write(source: &LogSource, out: &Path) -> anyhow::Result<u64> {
     let LogSource { client, info, checkpoint } = source;
     // The name comes from the node. `.` and `..` are valid node names but unsafe as directory names.
     if info.node.as_str().bytes().all(|b| b == b'.') {
-        return Err(UsageError(format!("the node reports the name `{}`, which is not a valid directory name", info.node)).into());
+        return Err(UsageError(format!(
+            "the node reports the name `{}`, which is not a valid directory name",
+            info.node
+        ))
+        .into());
     }
     let mut entries = Vec::new();
     let mut too_large = Ok(());
@@ -145,7 +150,10 @@ mod tests {
         private_file(&file, b"leaves").unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!([mode(dir.parent().unwrap()), mode(&dir), mode(&file)], [0o700, 0o700, 0o600]);
-        assert!(private_file(&file, b"others").is_err(), "an existing file may be evidence, and must not be overwritten");
+        assert!(
+            private_file(&file, b"others").is_err(),
+            "an existing file may be evidence, and must not be overwritten"
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_client::{ClientError, RequestParams, Profile, SignedIntent};
+use tally_client::{ClientError, Profile, RequestParams, SignedIntent};
 use tally_domain::Digest;
 
 /// Beside the profile, with the intents of single requests.
@@ -31,7 +31,11 @@ impl BatchStore {
 
     /// Returns the intents of an interrupted run with the same requests, or else signs new ones. The flag is true if
     /// the run is resumed.
-    pub fn load_or_sign(&self, profile: &Profile, requests: &[RequestParams]) -> Result<(Vec<SignedIntent>, bool), ClientError> {
+    pub fn load_or_sign(
+        &self,
+        profile: &Profile,
+        requests: &[RequestParams],
+    ) -> Result<(Vec<SignedIntent>, bool), ClientError> {
         if let Some(intents) = self.read(profile).filter(|stored| intents_match(stored, requests)) {
             return Ok((intents, true));
         }
@@ -91,14 +95,16 @@ mod tests {
     fn only_the_same_batch_resumes_the_requests_of_an_interrupted_batch() {
         let dir = tempfile::tempdir().unwrap();
         let profile = profile(dir.path());
-        let params = |text: &str| RequestParams::sign_message(KeyName::parse("fast").unwrap(), text.as_bytes().to_vec());
+        let params =
+            |text: &str| RequestParams::sign_message(KeyName::parse("fast").unwrap(), text.as_bytes().to_vec());
         let (requests, path) = ([params("one"), params("two")], dir.path().join("profile.toml"));
         let stored = BatchStore::for_command(&path, &[b"fast", b"one two"]);
         let (first, resumed) = stored.load_or_sign(&profile, &requests).unwrap();
         assert!(!resumed);
         assert_eq!(std::fs::metadata(&stored.0).unwrap().permissions().mode() & 0o777, 0o600);
         let ids = |intents: &[SignedIntent]| intents.iter().map(SignedIntent::request_id).collect::<Vec<_>>();
-        let (second, resumed) = BatchStore::for_command(&path, &[b"fast", b"one two"]).load_or_sign(&profile, &requests).unwrap();
+        let (second, resumed) =
+            BatchStore::for_command(&path, &[b"fast", b"one two"]).load_or_sign(&profile, &requests).unwrap();
         assert_eq!((ids(&second), resumed), (ids(&first), true));
         // A stored file never overrides the requests of this run.
         assert!(!stored.load_or_sign(&profile, &[params("one"), params("three")]).unwrap().1);

@@ -1,7 +1,7 @@
 //! `tally bench token`
 
-use super::{CONCURRENCY_MAX, Load, measured, render, ratio_to_baseline};
-use crate::output::{Progress, CommandOutput, field};
+use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
+use crate::output::{CommandOutput, Progress, field};
 use serde_json::json;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -50,38 +50,45 @@ impl Token {
         let domain = Arc::new(self.domain.clone());
         let collected = Arc::new(Mutex::new(Vec::new()));
         let (worker_domain, tokens) = (Arc::clone(&domain), Arc::clone(&collected));
-        let (baseline, tokenizing) = measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
-            let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
-            async move {
-                let id = c.draw_request_id()?;
-                let card = BoundCard::new(c.profile(), id, synthetic_pan(start.wrapping_add(number)), None)?;
-                let call = Call::Tokenize { card: card.commitment() };
-                let params = RequestParams::tokens((*domain).clone(), "", call).request_id(id);
-                let issued = c.tokenize(&c.seal(params)?, &card).await?;
-                tokens.lock().unwrap_or_else(PoisonError::into_inner).push(issued.token);
-                Ok(())
-            }
-        })
-        .await;
-        let mut headline = format!("{} cards tokenized in {} by {} workers", tokenizing.successes(), self.domain, self.concurrency);
+        let (baseline, tokenizing) =
+            measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+                let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
+                async move {
+                    let id = c.draw_request_id()?;
+                    let card = BoundCard::new(c.profile(), id, synthetic_pan(start.wrapping_add(number)), None)?;
+                    let call = Call::Tokenize { card: card.commitment() };
+                    let params = RequestParams::tokens((*domain).clone(), "", call).request_id(id);
+                    let issued = c.tokenize(&c.seal(params)?, &card).await?;
+                    tokens.lock().unwrap_or_else(PoisonError::into_inner).push(issued.token);
+                    Ok(())
+                }
+            })
+            .await;
+        let mut headline =
+            format!("{} cards tokenized in {} by {} workers", tokenizing.successes(), self.domain, self.concurrency);
         let mut json = json!({
             "domain": self.domain.as_str(), "concurrency": self.concurrency,
             "keeping": tokenizing.to_json(), "floor": baseline.to_json(), "p50_to_floor": ratio_to_baseline(&baseline, &tokenizing),
         });
         let tokens = std::mem::take(&mut *collected.lock().unwrap_or_else(PoisonError::into_inner));
         if let Some(purpose) = self.purpose.filter(|_| !tokens.is_empty()) {
-            let (_, revealing) = measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
-                // `tokens` is not empty.
-                let at = usize::try_from(number).unwrap_or(0) % tokens.len();
-                let call = tokens.get(at).map(|token| Call::Reveal { token: token.clone(), form: Form::Full });
-                let params = call.map(|call| RequestParams::tokens((*domain).clone(), &purpose, call));
-                async move {
-                    let Some(params) = params else { return Ok(()) };
-                    c.reveal(&c.seal(params)?).await.map(|_| ())
-                }
-            })
-            .await;
-            headline.push_str(&format!("; revealed {:.0} per second, p50 {:.2} ms", revealing.rate(), revealing.quantile_ms(0.5)));
+            let (_, revealing) =
+                measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+                    // `tokens` is not empty.
+                    let at = usize::try_from(number).unwrap_or(0) % tokens.len();
+                    let call = tokens.get(at).map(|token| Call::Reveal { token: token.clone(), form: Form::Full });
+                    let params = call.map(|call| RequestParams::tokens((*domain).clone(), &purpose, call));
+                    async move {
+                        let Some(params) = params else { return Ok(()) };
+                        c.reveal(&c.seal(params)?).await.map(|_| ())
+                    }
+                })
+                .await;
+            headline.push_str(&format!(
+                "; revealed {:.0} per second, p50 {:.2} ms",
+                revealing.rate(),
+                revealing.quantile_ms(0.5)
+            ));
             if let Some(members) = json.as_object_mut() {
                 members.insert("revealing".into(), revealing.to_json());
             }
@@ -93,7 +100,8 @@ impl Token {
         let (mut next, end) = (start_index()?, Duration::from_secs(self.seconds));
         let progress = Progress::start("measuring", Some(end));
         let call = Call::TokenizeMany { rows_max: 10_000_000, import: None };
-        let mut stream = client.tokenize_many(&client.seal(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
+        let mut stream =
+            client.tokenize_many(&client.seal(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
         let (start_time, mut tokens, mut in_flight): (_, Vec<TokenText>, _) = (Instant::now(), Vec::new(), 0);
         let mut refused = 0_u64;
         loop {
@@ -139,7 +147,12 @@ impl Token {
     }
 }
 
-async fn measure_reveals(client: &Client, domain: &KeyName, purpose: &str, tokens: Vec<TokenText>) -> anyhow::Result<f64> {
+async fn measure_reveals(
+    client: &Client,
+    domain: &KeyName,
+    purpose: &str,
+    tokens: Vec<TokenText>,
+) -> anyhow::Result<f64> {
     let rows_max = u32::try_from(tokens.len()).unwrap_or(u32::MAX).max(1);
     let call = Call::RevealMany { rows_max, form: Form::Full };
     let mut stream = client.reveal_many(&client.seal(RequestParams::tokens(domain.clone(), purpose, call))?).await?;

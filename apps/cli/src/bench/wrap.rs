@@ -1,10 +1,10 @@
 //! `tally bench wrap`
 
-use super::{CONCURRENCY_MAX, Load, measured, render, ratio_to_baseline};
+use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
 use crate::output::CommandOutput;
 use serde_json::json;
 use std::sync::Arc;
-use tally_client::{Client, RequestParams, BoundPlaintext};
+use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KeyName, SecretBytes};
 
 /// Measure key wrapping throughput and latency.
@@ -31,18 +31,23 @@ impl Wrap {
         let kek = client.kek(&self.kek).await?.name;
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
         let (target, bytes) = (Arc::new((kek, context)), self.bytes);
-        let (baseline, wrapping) = measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
-            let target = Arc::clone(&target);
-            async move {
-                let id = c.draw_request_id()?;
-                let plain = BoundPlaintext::new(c.profile(), id, sample_plaintext(number, bytes))?;
-                let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain).request_id(id);
-                c.wrap(&c.seal(params)?, &plain).await.map(|_| ())
-            }
-        })
-        .await;
-        let headline =
-            format!("{} wraps of {bytes} bytes with {} by {} workers", wrapping.successes(), self.kek, self.concurrency);
+        let (baseline, wrapping) =
+            measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+                let target = Arc::clone(&target);
+                async move {
+                    let id = c.draw_request_id()?;
+                    let plain = BoundPlaintext::new(c.profile(), id, sample_plaintext(number, bytes))?;
+                    let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain).request_id(id);
+                    c.wrap(&c.seal(params)?, &plain).await.map(|_| ())
+                }
+            })
+            .await;
+        let headline = format!(
+            "{} wraps of {bytes} bytes with {} by {} workers",
+            wrapping.successes(),
+            self.kek,
+            self.concurrency
+        );
         let json = json!({
             "kek": self.kek.as_str(), "concurrency": self.concurrency, "bytes": bytes,
             "wrapping": wrapping.to_json(), "floor": baseline.to_json(), "p50_to_floor": ratio_to_baseline(&baseline, &wrapping),

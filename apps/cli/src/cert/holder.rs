@@ -3,8 +3,8 @@
 use super::authority::Subject;
 use super::pem::{self, Chain};
 use crate::enrolment::{Enrolment, Entry};
-use crate::output::{CommandOutput, UsageError, field};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError, field};
 use crate::{disk, input};
 use rcgen::KeyPair;
 use serde::Deserialize;
@@ -65,20 +65,22 @@ impl TlsOwner {
     /// Reads a directory.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (cluster, subject, tls) = match (dir.join(CONFIG).exists(), dir.join(PROFILE).exists()) {
-            (true, false) => {
-                read_settings(&dir.join(CONFIG)).map(|n: NodeToml| (n.cluster, Subject::Node(n.name, Vec::new()), n.tls))?
-            }
+            (true, false) => read_settings(&dir.join(CONFIG))
+                .map(|n: NodeToml| (n.cluster, Subject::Node(n.name, Vec::new()), n.tls))?,
             (false, true) => {
                 read_settings(&dir.join(PROFILE)).map(|p: ProfileToml| (p.cluster, Subject::Client(p.client), p.tls))?
             }
             _ => {
-                return Err(
-                    UsageError(format!("{} must be a directory with either {CONFIG} or {PROFILE}", dir.display())).into()
-                );
+                return Err(UsageError(format!(
+                    "{} must be a directory with either {CONFIG} or {PROFILE}",
+                    dir.display()
+                ))
+                .into());
             }
         };
         let tls = TlsFiles { ca: dir.join(tls.ca), cert: dir.join(tls.cert), key: dir.join(tls.key) };
-        let enrolment = dir.join(ENROLMENT_FILE).exists().then(|| Enrolment::read(&dir.join(ENROLMENT_FILE))).transpose()?;
+        let enrolment =
+            dir.join(ENROLMENT_FILE).exists().then(|| Enrolment::read(&dir.join(ENROLMENT_FILE))).transpose()?;
         let mut hosts = Chain::read(&tls.cert).map(|chain| chain.first.hosts).unwrap_or_default();
         let mut holder = Self { dir: dir.into(), cluster, subject, tls, enrolment };
         hosts.splice(..0, holder.enrolled_host());

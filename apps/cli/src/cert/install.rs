@@ -45,7 +45,8 @@ impl Install {
             .into());
         }
         let authorities = self.authorities(&tls.ca)?;
-        check(&holder, &chain, &authorities).map_err(|why| UsageError(format!("nodes would refuse {cert_path}: {why}")))?;
+        check(&holder, &chain, &authorities)
+            .map_err(|why| UsageError(format!("nodes would refuse {cert_path}: {why}")))?;
         [&tls.ca, &tls.cert].into_iter().try_for_each(|file| must_hold_no_key(file))?;
         let mut next = Vec::new();
         if is_new_key {
@@ -70,9 +71,8 @@ impl Install {
     fn authorities(&self, trusted: &Path) -> anyhow::Result<Chain> {
         let given = self.ca.as_deref().map(Chain::read).transpose()?;
         if !trusted.exists() {
-            return Ok(
-                given.ok_or_else(|| UsageError("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?
-            );
+            return Ok(given
+                .ok_or_else(|| UsageError("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?);
         }
         let mut chain = Chain::read(trusted)?;
         let more: Vec<_> =
@@ -83,7 +83,8 @@ impl Install {
 
     /// Checks that the roster lists the new key. Otherwise a node would not start, and a client would be rejected.
     fn must_be_in_roster(&self, holder: &TlsOwner, hash: &str) -> anyhow::Result<()> {
-        let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active bundle with --bundle FILE";
+        let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active \
+             bundle with --bundle FILE";
         let file = self.bundle.as_deref().ok_or_else(|| UsageError(needed.into()))?;
         let bundle = policy::load(file)?.bundle;
         let is_listed = match &holder.subject {
@@ -103,9 +104,11 @@ impl Install {
 /// Fails if the file contains a private key. Some operators store the key and the certificate in one file.
 fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
     if file.exists() && zeroize::Zeroizing::new(input::text(file)?).contains("PRIVATE KEY-----") {
-        return Err(
-            UsageError(format!("{} holds a private key too; move that into a file of its own", file.display())).into()
-        );
+        return Err(UsageError(format!(
+            "{} holds a private key too; move that into a file of its own",
+            file.display()
+        ))
+        .into());
     }
     Ok(())
 }

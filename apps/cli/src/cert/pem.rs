@@ -60,11 +60,13 @@ pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
 pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
     let (bytes, path_text) = (Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?), path.display());
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().and_then(|der| KeyPair::try_from(&*Zeroizing::new(der)).ok());
-    let key = key.ok_or_else(|| UsageError(format!("{path_text} does not contain an unencrypted private key in PEM format")))?;
+    let key = key
+        .ok_or_else(|| UsageError(format!("{path_text} does not contain an unencrypted private key in PEM format")))?;
     if path.metadata()?.permissions().mode() & 0o077 != 0 {
-        return Err(
-            UsageError(format!("{path_text} holds a private key but others can read it; run: chmod 0400 {path_text}")).into()
-        );
+        return Err(UsageError(format!(
+            "{path_text} holds a private key but others can read it; run: chmod 0400 {path_text}"
+        ))
+        .into());
     }
     Ok(key)
 }

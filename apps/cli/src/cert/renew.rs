@@ -3,10 +3,10 @@
 use super::authority::Subject;
 use super::holder::{ENROLMENT_FILE, TlsOwner};
 use super::pem;
-use crate::enrolment::Entry;
 use crate::disk;
-use crate::output::{CommandOutput, UsageError};
+use crate::enrolment::Entry;
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError};
 use std::path::PathBuf;
 
 /// `tally cert renew`
@@ -31,7 +31,10 @@ impl Renew {
         holder.add_hosts(self.hosts.clone());
         let (enrolment_command, enrol) = match &holder.subject {
             Subject::Node(_, hosts) if hosts.is_empty() => {
-                return Err(UsageError("no enrolment file or TLS certificate contains this node's host name; pass --host".into()).into());
+                return Err(UsageError(
+                    "no enrolment file or TLS certificate contains this node's host name; pass --host".into(),
+                )
+                .into());
             }
             Subject::Client(_) if !self.hosts.is_empty() => {
                 return Err(UsageError("a client's certificate has no hosts; leave out --host".into()).into());
@@ -41,7 +44,10 @@ impl Renew {
         };
         let next = holder.next_key();
         if self.new_key && holder.enrolment.is_none() {
-            return Err(UsageError(format!("a new key needs an enrolment file for the roster; create one first: {enrolment_command}")).into());
+            return Err(UsageError(format!(
+                "a new key needs an enrolment file for the roster; create one first: {enrolment_command}"
+            ))
+            .into());
         }
         let key = match self.new_key {
             false => pem::read_key(&holder.tls.key)?,
@@ -59,7 +65,9 @@ impl Renew {
         }
         disk::replace(&self.dir.join(ENROLMENT_FILE), enrolment.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
-        holder
-            .request(&key, &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"))
+        holder.request(
+            &key,
+            &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"),
+        )
     }
 }

@@ -6,7 +6,7 @@ use crate::approve::decide;
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tally_client::{Client, ClientError, RequestParams, Refused, RequestState, SignedIntent, Signed};
+use tally_client::{Client, ClientError, Refused, RequestParams, RequestState, Signed, SignedIntent};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
 
@@ -31,7 +31,11 @@ pub async fn run(tour: &Tour) -> StepReport {
     let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", expect_pending(client, &large).await?)];
     let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(agreed.text().contains("2500 USDC"), "the summary is {:?}", agreed.text());
-    lines.push(format!("alice approves the summary that {} nodes agree on: {}", agreed.count(), agreed.text().replace('\n', " ")));
+    lines.push(format!(
+        "alice approves the summary that {} nodes agree on: {}",
+        agreed.count(),
+        agreed.text().replace('\n', " ")
+    ));
     lines.push(format!("still {}", expect_pending(client, &large).await?));
     match decide(client, id, &approver_key(tour, "carol"), Verdict::Approve).await {
         Err(error) => lines.push(format!("carol operates the client: {error}")),

@@ -34,7 +34,12 @@ pub async fn signed(tour: &Tour) -> StepReport {
 }
 
 /// Signs with the child key, and returns the rule that permitted it.
-async fn sign_with_child(client: &Client, key: &KeyName, path: &DerivationPath, child: &[u8]) -> anyhow::Result<String> {
+async fn sign_with_child(
+    client: &Client,
+    key: &KeyName,
+    path: &DerivationPath,
+    child: &[u8],
+) -> anyhow::Result<String> {
     ensure!(client.derive(key, path).await?.public_key == child, "the node derives another key at {path}");
     let params = RequestParams::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());
     let intent = client.seal(params)?;

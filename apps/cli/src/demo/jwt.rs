@@ -35,10 +35,16 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
     ensure!(verify_jwt(&key, &token)? == claims, "the JWT's claims differ from the signed claims");
     let other = json!({ "iss": "tally-demo", "sub": "invoice-8", "iat": now, "exp": now + VALID_SECONDS });
-    ensure!(verify_jwt(&key, &token.replace(&encode_segment(&claims), &encode_segment(&other))).is_err(), "a modified JWT passed verification");
+    ensure!(
+        verify_jwt(&key, &token.replace(&encode_segment(&claims), &encode_segment(&other))).is_err(),
+        "a modified JWT passed verification"
+    );
     Ok(vec![
         format!("jwt: {} in the HSM of {home} by rule {}", key.backing.scheme(), created.rule),
-        format!("PERMITTED by rule {}, requested through another node; the jsonwebtoken crate verifies it", signed.rule),
+        format!(
+            "PERMITTED by rule {}, requested through another node; the jsonwebtoken crate verifies it",
+            signed.rule
+        ),
         token,
     ])
 }

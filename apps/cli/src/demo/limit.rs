@@ -41,12 +41,17 @@ pub async fn run(tour: &Tour) -> StepReport {
     let (limit, times) = refused.first_key_value().context("nothing was refused")?;
     ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "refused for {refused:?}");
     let mut lines = vec![
-        format!("{TRANSFER_COUNT} transfers of {TRANSFER_AMOUNT} USDC through {SIGNERS} leaders concurrently: {signed} USDC signed"),
+        format!(
+            "{TRANSFER_COUNT} transfers of {TRANSFER_AMOUNT} USDC through {SIGNERS} leaders concurrently: {signed} \
+             USDC signed"
+        ),
         format!("{times} refused: RESOURCE_EXHAUSTED {}, limit {limit}", Reason::VelocityLimit.as_str()),
     ];
     let remaining = policy::limits_left(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
     ensure!(remaining == "0", "{remaining} USDC are shown to be left");
-    lines.push("`tally policy limits` shows no budget left for this vendor, and the remaining budget for the other".into());
+    lines.push(
+        "`tally policy limits` shows no budget left for this vendor, and the remaining budget for the other".into(),
+    );
     Ok(lines)
 }
 

@@ -39,7 +39,8 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     let (hot, key_line) = create(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
     let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "the PATH", None)?);
     wait_for_backups(&lost, &domain).await?;
-    let lines = RefCell::new(vec![key_line, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);
+    let lines =
+        RefCell::new(vec![key_line, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);
 
     let replacement = Replacement::check(&cluster, &client, &name).await?;
     replacement.admit_new_machine(&mut cluster, &|line| lines.borrow_mut().push(line.into())).await?;
@@ -59,11 +60,15 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     lines.push(format!("both operators agreed, and their nodes repaired its share: epoch {}", repaired.epoch.0));
     lines.push(sign_at_new_node(&lost, &hot).await?);
     lines.push(check_old_share_useless(&client.only(1).context("there is no second node")?, &hot).await?);
-    ensure!(token::reveal(&lost, &domain, &card, Form::Full, "refund").await? == token::CARD, "the revealed card number is wrong");
+    ensure!(
+        token::reveal(&lost, &domain, &card, Form::Full, "refund").await? == token::CARD,
+        "the revealed card number is wrong"
+    );
     lines.push("the card that the lost machine stored is revealed again".into());
 
     audit::export::export(&client, &dir.join("logs")).await?;
-    if let Err(findings) = audit::verify(&dir.join("logs"), &policy::load(&dir.join("policy.bundle"))?, Coverage::All)? {
+    if let Err(findings) = audit::verify(&dir.join("logs"), &policy::load(&dir.join("policy.bundle"))?, Coverage::All)?
+    {
         bail!("the logs do not verify:\n{}", findings.join("\n"));
     }
     lines.push("the audit logs of all three nodes verify".into());
@@ -108,7 +113,9 @@ fn restore(dir: &Path, tallyd: &Path, recover: &Path) -> anyhow::Result<()> {
     run(
         dir,
         recover,
-        &format!("grant backups/node-1 --request request.pem --request-id {id} --out node-1.grant {RECOVERY_SHARE_ARGS}"),
+        &format!(
+            "grant backups/node-1 --request request.pem --request-id {id} --out node-1.grant {RECOVERY_SHARE_ARGS}"
+        ),
     )?;
     run(dir, tallyd, "--config node-1/node.toml --restore node-1.grant").map(drop)
 }
@@ -126,18 +133,26 @@ async fn sign_at_new_node(new: &Client, hot: &KeyInfo) -> anyhow::Result<String>
 async fn check_old_share_useless(survivor: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let mut shares = Vec::new();
     let take = |entry: Vec<u8>| match Event::from_entry(&entry).map(|event| event.body) {
-        Ok(EventBody::KeyActive { certificate }) => shares.extend(certificate.claimed().map(|record| record.public_shares)),
+        Ok(EventBody::KeyActive { certificate }) => {
+            shares.extend(certificate.claimed().map(|record| record.public_shares))
+        }
         Ok(EventBody::EpochActive { certificate }) => {
             shares.extend(certificate.claimed().map(|vote| vote.record.public_shares))
         }
         _ => {}
     };
     survivor.read_log(survivor.checkpoint().await?.size, take).await?;
-    let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else { bail!("the audit log does not contain exactly two epochs") };
+    let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else {
+        bail!("the audit log does not contain exactly two epochs")
+    };
     let gives_key = |first, second| crosscheck::combine_public_shares(first, second).map(|key| key == hot.public_key);
-    ensure!(gives_key(lost, old_second)? && gives_key(new, new_second)?, "shares of one epoch do not combine to the key");
+    ensure!(
+        gives_key(lost, old_second)? && gives_key(new, new_second)?,
+        "shares of one epoch do not combine to the key"
+    );
     ensure!(!gives_key(lost, new_second)?, "the lost share combines with a new one");
-    Ok("two new public shares combine to the public key (checked with libsecp256k1); the lost one and a new one do not".into())
+    Ok("two new public shares combine to the public key (checked with libsecp256k1); the lost one and a new one do not"
+        .into())
 }
 
 fn run(dir: &Path, program: &Path, arguments: &str) -> anyhow::Result<String> {

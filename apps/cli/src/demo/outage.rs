@@ -77,7 +77,8 @@ pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
         ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the HSM is back, and node-1 does not sign with it");
         tokio::time::sleep(HSM_POLL_INTERVAL).await;
     }
-    lines.push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", start_time.elapsed().as_secs_f64()));
+    lines
+        .push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", start_time.elapsed().as_secs_f64()));
     Ok(lines)
 }
 

@@ -41,7 +41,10 @@ pub async fn run(tour: &Tour) -> StepReport {
     let transfer = RequestParams::sign_evm(hot, "eip155:1", sign::usdc_transfer(21, 5_000)?);
     expect_denial(client, transfer).await?;
     let change = proposed.changes.first().context("no change is shown")?;
-    lines.push(format!("version 3 relaxes {}: it is time-locked, and a transfer of 5000 is denied as before", change.item));
+    lines.push(format!(
+        "version 3 relaxes {}: it is time-locked, and a transfer of 5000 is denied as before",
+        change.item
+    ));
     let vetoed = client.rotated(2).veto(&client.seal(RequestParams::veto_policy(proposed.name)?.note("demo"))?).await?;
     ensure!(vetoed.proposal.state == "vetoed", "the vetoed bundle is {}", vetoed.proposal.state);
     let by: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();

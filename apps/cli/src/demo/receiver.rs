@@ -36,7 +36,8 @@ impl Receiver {
     /// Listens on this machine.
     pub async fn start() -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.context("cannot listen for webhooks")?;
-        let url = format!("http://{}/events", listener.local_addr().context("cannot determine the receiver's address")?);
+        let url =
+            format!("http://{}/events", listener.local_addr().context("cannot determine the receiver's address")?);
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes).map_err(|_| anyhow::anyhow!("the system gives no random numbers"))?;
         let secret = format!("whsec_{}", base64::engine::general_purpose::STANDARD.encode(bytes));

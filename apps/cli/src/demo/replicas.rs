@@ -1,5 +1,5 @@
-//! `tally demo --store postgres`: every node has its journal in PostgreSQL, and node-1 has two replicas. The first is the owner
-//! until it is killed. The second listens at the roster's address, since one machine has no name for both.
+//! `tally demo --store postgres`: every node has its journal in PostgreSQL, and node-1 has two replicas. The first is
+//! the owner until it is killed. The second listens at the roster's address, since one machine has no name for both.
 
 use super::postgres::Postgres;
 use super::tour::StepReport;
@@ -50,8 +50,10 @@ impl Replicas {
         let log = std::fs::File::options().create(true).append(true).open(dir.join(NODE_LOG))?;
         let mut first = Command::new(cluster.tallyd());
         first.arg("--config").arg(dir.join("first.toml")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let (this, end) =
-            (Self { first: first.spawn().context("cannot run tallyd")?, _server: server }, Instant::now() + OWNER_TIMEOUT);
+        let (this, end) = (
+            Self { first: first.spawn().context("cannot run tallyd")?, _server: server },
+            Instant::now() + OWNER_TIMEOUT,
+        );
         while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNER_LOG_LINE) {
             ensure!(Instant::now() < end, "the first replica of node-1 does not become the owner");
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -77,7 +79,8 @@ impl Replicas {
             ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");
         }
         Ok(vec![format!(
-            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; no node is fenced"
+            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; no \
+             node is fenced"
         )])
     }
 }

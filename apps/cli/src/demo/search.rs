@@ -68,7 +68,8 @@ pub async fn everything(tour: &Tour) -> StepReport {
 pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
     let (nodes, mut counted) = (nodes(dir)?, false);
     for node in &nodes {
-        let page = tokio::time::timeout(METRICS_TIMEOUT, page(node)).await.context("a node does not show its metrics")??;
+        let page =
+            tokio::time::timeout(METRICS_TIMEOUT, page(node)).await.context("a node does not show its metrics")??;
         ensure!(contains_text(&page, "tally_build_info"), "{} shows no metrics", node.display());
         ensure!(!contains_text(&page, CARD), "the card number is in the metrics of {}", node.display());
         counted |= contains_text(&page, TOKENIZE_LABEL);

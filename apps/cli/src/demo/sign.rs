@@ -1,12 +1,12 @@
 //! Demo steps: permitted and denied signing requests.
 
 use super::tour::{SignedTransfer, StepReport, Tour};
+use crate::crosscheck;
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
 use crate::dev::init::SIGNERS;
-use crate::crosscheck;
 use anyhow::{bail, ensure};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
-use tally_client::{Client, ClientError, RequestParams, Refused, SignedIntent, Signed};
+use tally_client::{Client, ClientError, Refused, RequestParams, Signed, SignedIntent};
 use tally_domain::facts::Amount;
 use tally_domain::{KeyName, Reason, RequestId};
 
@@ -69,8 +69,11 @@ pub async fn retry(tour: &Tour) -> StepReport {
         expect_same_result(&one, done).await?;
     }
     let id = done.intent.request_id();
-    let conflict =
-        expect_refusal(client, RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?), Some(id));
+    let conflict = expect_refusal(
+        client,
+        RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?),
+        Some(id),
+    );
     let conflict = conflict.await?;
     ensure!(conflict.reason == Reason::RequestIdConflict, "refused for {}", conflict.reason.as_str());
     Ok(vec![
@@ -96,7 +99,12 @@ pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>
 }
 
 /// Verifies a permitted transfer with libsecp256k1, and returns its report lines.
-pub fn verify_permitted(tour: &Tour, label: &str, intent: &SignedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
+pub fn verify_permitted(
+    tour: &Tour,
+    label: &str,
+    intent: &SignedIntent,
+    signed: &Signed,
+) -> anyhow::Result<Vec<String>> {
     let sender = crosscheck::verify(intent.intent(), signed)?.sender;
     ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
     ensure!(signed.certificate.votes.len() == 2, "the quorum certificate has {} votes", signed.certificate.votes.len());

@@ -6,10 +6,10 @@ use crate::domain::wait_for_rotations;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
 use tally_client::{BoundCard, Client, ClientError, RequestParams};
-use tally_domain::token::{Reuse, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, Reason, SecretBytes};
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Reversibility, Mode};
+use tally_tokenization::spec::{Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey};
 
 /// A card network's test PAN.
@@ -40,7 +40,10 @@ pub async fn run(tour: &Tour) -> StepReport {
 
     change_domain(client, &domain, DomainChange::Rotate(RotatedKey::Data)).await?;
     wait_for_rotations(client, &domain, false).await?;
-    ensure!(reveal(client, &domain, &card_token, Form::Full, "refund").await? == CARD, "the revealed card number is wrong");
+    ensure!(
+        reveal(client, &domain, &card_token, Form::Full, "refund").await? == CARD,
+        "the revealed card number is wrong"
+    );
     ensure!(tokenize(client, &domain).await? == card_token, "the card token has changed");
     lines.push("the data key was rotated: the card token and the card number are unchanged".into());
 

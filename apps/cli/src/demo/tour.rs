@@ -4,8 +4,8 @@ use super::Store;
 use super::collector::Collector;
 use super::replicas::Replicas;
 use super::{
-    approve, children, console, freeze, jwt, limit, logs, lost_node, outage, policy, risk, search, sign, token, wallets,
-    wrap,
+    approve, children, console, freeze, jwt, limit, logs, lost_node, outage, policy, risk, search, sign, token,
+    wallets, wrap,
 };
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
@@ -13,7 +13,7 @@ use crate::{crosscheck, profile};
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::Instant;
-use tally_client::{Client, KeyBacking, KeyInfo, RequestParams, SignedIntent, Signed};
+use tally_client::{Client, KeyBacking, KeyInfo, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold};
 
 /// The report lines of a step. An error means that an expectation did not hold.
@@ -88,13 +88,12 @@ impl Step {
             Self::Keys => "the signers generate two threshold keys; no machine ever holds a whole key",
             Self::Transfers => "transfers that policy permits are signed",
             Self::Message => "a message is signed with Ed25519",
-            Self::Children => {
-                "Ed25519 and Taproot child keys sign; independent libraries derive the same keys"
-            }
+            Self::Children => "Ed25519 and Taproot child keys sign; independent libraries derive the same keys",
             Self::Jwt => "a key in one node's HSM signs a JWT that a stock JOSE library verifies",
             Self::Wrap => "a data key is wrapped in an HSM, rewrapped after a rotation, and unwrapped",
             Self::Card => {
-                "a card is tokenized, found, revealed for a stated purpose, re-encrypted and shredded; no file contains it"
+                "a card is tokenized, found, revealed for a stated purpose, re-encrypted and shredded; no file \
+                 contains it"
             }
             Self::OverAmount => "the same transfer for 5000 USDC is denied",
             Self::OpaqueCall => "a contract call that the nodes cannot decode is denied",
@@ -104,10 +103,14 @@ impl Step {
                 "one Bitcoin transaction pays two vendors; the same with its change sent elsewhere is denied"
             }
             Self::Solana => "a USDC transfer on Solana is signed after two approvals",
-            Self::Risk => "a payment is refused for its risk score and permitted with a better one; a webhook is notified",
+            Self::Risk => {
+                "a payment is refused for its risk score and permitted with a better one; a webhook is notified"
+            }
             Self::Limit => "concurrent small transfers through three leaders stop exactly at a velocity limit",
             Self::Freeze => "one node freezes a key across the cluster; a majority unfreezes it, and it signs again",
-            Self::Policy => "a restrictive policy change applies immediately; a permissive one is time-locked and vetoed",
+            Self::Policy => {
+                "a restrictive policy change applies immediately; a permissive one is time-locked and vetoed"
+            }
             Self::OneDown => "with one node stopped the others still sign",
             Self::TwoDown => "with two nodes stopped nothing is signed, and the request can be retried",
             Self::HsmOutage => "a node loses its HSM, keeps signing with the shares in its memory, and reconnects",

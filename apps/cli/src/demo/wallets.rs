@@ -1,10 +1,10 @@
 //! The steps with Bitcoin and Solana.
 
-use super::approve::{VALID_MS, approver_key, expect_refusal, signed, expect_pending};
+use super::approve::{VALID_MS, approver_key, expect_pending, expect_refusal, signed};
 use super::tour::{StepReport, Tour, create};
 use crate::approve::decide;
-use crate::dev::samples::{self, Change};
 use crate::crosscheck;
+use crate::dev::samples::{self, Change};
 use crate::key::wallet;
 use anyhow::{Context as _, ensure};
 use tally_client::RequestParams;

@@ -13,8 +13,14 @@ pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let vault = KeyName::parse("vault")?;
     let home = client.node().await?.node;
-    let created = client.create_kek(&client.seal(RequestParams::create_kek(vault.clone(), home.clone()).note("demo"))?).await?;
-    ensure!(created.kek.state == "active" && created.kek.home == home, "the KEK is {} at {}", created.kek.state, created.kek.home);
+    let created =
+        client.create_kek(&client.seal(RequestParams::create_kek(vault.clone(), home.clone()).note("demo"))?).await?;
+    ensure!(
+        created.kek.state == "active" && created.kek.home == home,
+        "the KEK is {} at {}",
+        created.kek.state,
+        created.kek.home
+    );
 
     let params = RequestParams::generate_data_key(vault.clone(), context("7")?, 32, true);
     // The other node redirects the client to the home node.

@@ -1,9 +1,9 @@
 //! The nodes of a development cluster as child processes.
 
 use super::pids;
+use crate::formatting::shell_quote;
 use crate::output::UsageError;
 use crate::programs;
-use crate::formatting::shell_quote;
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;

@@ -21,8 +21,9 @@ const TRIAL_KEYS: &str = "client/passkeys";
 
 /// Configures a console for each node and a passkey for each user. Returns the contents of `console.toml`.
 pub fn configure(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
-    let mut parts =
-        vec![format!("# The nodes' consoles, their users' passkeys, and what each group can see.\nrp_id = \"{RP_ID}\"\n\n[pages]\n")];
+    let mut parts = vec![format!(
+        "# The nodes' consoles, their users' passkeys, and what each group can see.\nrp_id = \"{RP_ID}\"\n\n[pages]\n"
+    )];
     for (number, address) in (1..).zip(addresses) {
         parts.push(format!("node-{number} = \"http://{}\"\n", address.replace("127.0.0.1", RP_ID)));
         let config = dir.join(format!("node-{number}/node.toml"));

@@ -149,8 +149,7 @@ pub const APPROVERS: [&str; 3] = ["alice", "bob", "carol"];
 
 /// `groups.toml`, with the approvers' public keys in the order of [`APPROVERS`].
 pub fn groups(keys: &[String]) -> String {
-    let mut text =
-        String::from("# The approvers for rules with @approvals. Their keys are in client/people/.\n");
+    let mut text = String::from("# The approvers for rules with @approvals. Their keys are in client/people/.\n");
     for (name, key) in APPROVERS.iter().zip(keys) {
         // Writing to a String cannot fail.
         let _ = write!(text, "\n[[person]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");

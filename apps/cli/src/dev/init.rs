@@ -6,11 +6,11 @@ use crate::bundle;
 use crate::cert::authority::{Authority, DAYS_MAX, Subject};
 use crate::cert::pem;
 use crate::disk::make_dir;
+use crate::formatting::shell_quote;
 use crate::keyfile::{self, Scheme};
 use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::now;
 use crate::setup::node::identity;
-use crate::formatting::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
@@ -63,10 +63,14 @@ impl Init {
         lines.push(field("profile", format!("{dir}/client/profile.toml")));
         lines.push(field("policy", format!("{dir}/policy, signed: {dir}/policy.bundle")));
         lines.push(field("admins", format!("{dir}/client/admins (any two sign a bundle)")));
-        lines.push(field("backups", format!("{dir}/backups, decrypted by any two recovery shares in {dir}/custodians")));
+        lines
+            .push(field("backups", format!("{dir}/backups, decrypted by any two recovery shares in {dir}/custodians")));
         lines.push(format!("Run it: tally dev up --dir {}", shell_quote(&self.dir)));
         let profile = self.dir.join("client/profile.toml");
-        Ok(CommandOutput::success(lines.join("\n"), json!({ "dir": self.dir, "addresses": addresses, "profile": profile })))
+        Ok(CommandOutput::success(
+            lines.join("\n"),
+            json!({ "dir": self.dir, "addresses": addresses, "profile": profile }),
+        ))
     }
 
     /// Creates all files, and returns the nodes' addresses.
@@ -167,8 +171,9 @@ fn pin(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result
     for node in nodes {
         let config = dir.join(&node.name).join("node.toml");
         let file = std::fs::OpenOptions::new().append(true).open(&config);
-        let added = file
-            .and_then(|mut f| f.write_all(files::policy_section(&signed.digest().to_string(), "../policy.bundle").as_bytes()));
+        let added = file.and_then(|mut f| {
+            f.write_all(files::policy_section(&signed.digest().to_string(), "../policy.bundle").as_bytes())
+        });
         added.with_context(|| format!("cannot write {}", config.display()))?;
     }
     Ok(())

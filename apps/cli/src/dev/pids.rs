@@ -1,7 +1,7 @@
 //! Records the process ids of a directory's nodes, so that a later command can stop them.
 
-use crate::output::{CommandOutput, UsageError};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -38,7 +38,8 @@ pub fn ensure_down(dir: &Path) -> anyhow::Result<()> {
     match running(dir)?.first() {
         None => Ok(()),
         Some(node) => {
-            let message = format!("{} is already running; stop it: tally dev down --dir {}", node.name, shell_quote(dir));
+            let message =
+                format!("{} is already running; stop it: tally dev down --dir {}", node.name, shell_quote(dir));
             Err(UsageError(message).into())
         }
     }
@@ -55,7 +56,8 @@ pub async fn down(dir: &Path) -> anyhow::Result<CommandOutput> {
         stopped.push(node.name);
     }
     write(dir, std::iter::empty())?;
-    let text = if stopped.is_empty() { "no nodes are running".into() } else { format!("stopped {}", stopped.join(", ")) };
+    let text =
+        if stopped.is_empty() { "no nodes are running".into() } else { format!("stopped {}", stopped.join(", ")) };
     Ok(CommandOutput::success(text, json!({ "stopped": stopped })))
 }
 

@@ -5,10 +5,10 @@ use super::cluster::Cluster;
 use super::files::{self, Mode};
 use super::{init, pids, softhsm};
 use crate::cert::authority::Authority;
-use crate::output::{Printer, CommandOutput, UsageError};
+use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, Printer, UsageError};
 use crate::policy::{self, LoadedBundle, nodes, now};
 use crate::setup::node::identity;
-use crate::formatting::shell_quote;
 use crate::{bundle, disk, profile};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -52,7 +52,10 @@ impl Replace {
         let json = json!({ "node": node, "replaced": !self.dry_run, "version": plan.version });
         if self.dry_run {
             let folder = shell_quote(&self.dir.join(node.as_str()));
-            return Ok(CommandOutput::success(format!("{node} can be replaced; that deletes {folder} and its software HSM"), json));
+            return Ok(CommandOutput::success(
+                format!("{node} can be replaced; that deletes {folder} and its software HSM"),
+                json,
+            ));
         }
         plan.admit_new_machine(&mut cluster, &|line| out.print_line(line)).await?;
         plan.start(&mut cluster, &client).await?;
@@ -135,7 +138,10 @@ impl Replacement {
 
         let tls = init::node(&folder, name, &self.old.address, &self.authority, &self.module)?;
         let identity = identity(cluster.tallyd(), &config)?;
-        let seat = NodeAssignment { node: self.old.name.clone(), machine: Some((identity.clone(), tls.clone(), self.old.role)) };
+        let seat = NodeAssignment {
+            node: self.old.name.clone(),
+            machine: Some((identity.clone(), tls.clone(), self.old.role)),
+        };
         report(&format!("a new machine has the identity {identity}"));
         let signed =
             self.sign(&RosterNode { identity, tls_spki_sha256: tls, next_tls_spki_sha256: None, ..self.old.clone() })?;

@@ -112,7 +112,8 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
     let rest = u64::from(coins) * (COIN - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - paid.iter().sum::<u64>();
     let vendors = BITCOIN_VENDORS.into_iter().zip(paid).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
     let change_script = if change == Change::Own { Ok(change_script) } else { script(UNLISTED_ADDRESS) };
-    let outputs = vendors.chain([change_script.map(|change_script| pay(rest, change_script))]).collect::<anyhow::Result<_>>()?;
+    let outputs =
+        vendors.chain([change_script.map(|change_script| pay(rest, change_script))]).collect::<anyhow::Result<_>>()?;
     let mut marked = Output::default();
     if kind == AddressType::P2tr {
         marked.tap_key_origins.insert(key.into(), (Vec::new(), origin));
@@ -123,8 +124,8 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
     Ok(Psbt { inputs, outputs: vec![Output::default(), Output::default(), marked], ..unsigned }.serialize())
 }
 
-/// Pays the vendor USDC from the key's own address, under a durable nonce, and creates the vendor's token account if it is
-/// missing.
+/// Pays the vendor USDC from the key's own address, under a durable nonce, and creates the vendor's token account if it
+/// is missing.
 pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
     let own: [u8; 32] = wallet.public_key.as_slice().try_into()?;
     let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);

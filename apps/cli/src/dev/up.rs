@@ -2,9 +2,9 @@
 
 use super::cluster::Cluster;
 use super::{console, pids};
-use crate::output::{Printer, Progress, CommandOutput};
-use crate::profile;
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, Printer, Progress};
+use crate::profile;
 use anyhow::Context as _;
 use serde_json::json;
 use std::net::TcpListener;

@@ -1,6 +1,6 @@
 //! `tally hsm doctor`: tests an HSM before a node uses it.
 
-use crate::output::{Progress, CommandOutput, field};
+use crate::output::{CommandOutput, Progress, field};
 use crate::programs;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;

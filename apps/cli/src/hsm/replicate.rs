@@ -1,6 +1,6 @@
 //! `tally hsm replicate`: copies KEKs to standby HSMs.
 
-use crate::output::{Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Progress, UsageError, field};
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Exit, KekInfo, KekVersionInfo, RequestParams};
 use tally_domain::{KekChange, KeyName};

@@ -61,9 +61,9 @@ fn hsm_lines(hsm: &HsmInfo, canary: &str) -> Vec<String> {
         field("canary", format!("{canary} last signed {}", last_signed(hsm))),
     ];
     lines.extend(
-        hsm.latencies
-            .iter()
-            .map(|l| field("latency", format!("{} {}: p50 {} us, p99 {} us", l.count, l.operation, l.p50_us, l.p99_us))),
+        hsm.latencies.iter().map(|l| {
+            field("latency", format!("{} {}: p50 {} us, p99 {} us", l.count, l.operation, l.p50_us, l.p99_us))
+        }),
     );
     lines
 }

@@ -1,7 +1,7 @@
 //! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
 
 use crate::input;
-use crate::output::{Printer, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Printer, UsageError, field};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
@@ -96,7 +96,12 @@ enum AddressFormat {
 
 impl AddressFormat {
     /// Selects the format. Fails if the key could not spend from such an address.
-    fn select(key: &KeyInfo, scheme: Scheme, network: Option<Network>, kind: &AddressTypeArg) -> Result<Self, UsageError> {
+    fn select(
+        key: &KeyInfo,
+        scheme: Scheme,
+        network: Option<Network>,
+        kind: &AddressTypeArg,
+    ) -> Result<Self, UsageError> {
         let unsupported = |why: String| Err(UsageError(format!("key {} has no such address: {why}", key.name)));
         let main = network.map(Network::main);
         let (fits, requirement) = match main {
@@ -114,7 +119,10 @@ impl AddressFormat {
             _ if !fits => return unsupported(requirement.into()),
             (None, Some((_, Some(own)))) => return unsupported(format!("it belongs to {own}; give --chain {own}")),
             (Some(_), _) if key.purpose != Purpose::Transaction && scheme != Scheme::Taproot => {
-                return unsupported(format!("its purpose is {}, and only a key with the purpose `transaction` can spend", key.purpose));
+                return unsupported(format!(
+                    "its purpose is {}, and only a key with the purpose `transaction` can spend",
+                    key.purpose
+                ));
             }
             (Some(requested), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(requested) => {
                 return unsupported(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
@@ -122,11 +130,12 @@ impl AddressFormat {
             _ => {}
         }
         Ok(match (network, kind.kind) {
-            (Some(network), kind) if main == Some(Network::Bitcoin) => match kind.unwrap_or(AddressType::default_for(scheme))
-            {
-                kind if AddressType::of(scheme).contains(&kind) => Self::Bitcoin(network, kind),
-                kind => return unsupported(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
-            },
+            (Some(network), kind) if main == Some(Network::Bitcoin) => {
+                match kind.unwrap_or(AddressType::default_for(scheme)) {
+                    kind if AddressType::of(scheme).contains(&kind) => Self::Bitcoin(network, kind),
+                    kind => return unsupported(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
+                }
+            }
             (_, Some(_)) => return unsupported("--type is for Bitcoin".into()),
             (Some(network), None) => Self::Solana(network),
             (None, None) => Self::Evm,
@@ -155,8 +164,13 @@ impl AddressFormat {
 
 /// Returns the key's public root, together with the account path.
 pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
-    let no_chain =
-        || UsageError(format!("key {} has no address: no supported chain uses its scheme, {}", key.name, key.backing.scheme()));
+    let no_chain = || {
+        UsageError(format!(
+            "key {} has no address: no supported chain uses its scheme, {}",
+            key.name,
+            key.backing.scheme()
+        ))
+    };
     let (scheme, public_key, chain_code) = match &key.backing {
         KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
             let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
@@ -198,8 +212,8 @@ pub async fn show_address(
 ) -> anyhow::Result<CommandOutput> {
     let (child, key) = (client.derive(name, path).await?, client.key(name).await?);
     if chain == Chain::Evm && child.evm_address.is_none() {
-        let message =
-            "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the purpose `transaction`";
+        let message = "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the \
+             purpose `transaction`";
         return Err(UsageError(format!("{message}; for another chain give --chain bitcoin or --chain solana")).into());
     }
     let wallet = wallet(&key, path)?;
@@ -208,7 +222,10 @@ pub async fn show_address(
     warn(&key, form, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
     if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
-        out.note("a wallet using the key's descriptor will not find coins at this path; `tally key addresses` lists the addresses that it watches");
+        out.note(
+            "a wallet using the key's descriptor will not find coins at this path; `tally key addresses` lists \
+             the addresses that it watches",
+        );
     }
     let json = json!({
         "key": name.as_str(), "path": path.to_string(), "chain": form.chain(), "type": form.kind(), "address": address,
@@ -244,15 +261,24 @@ impl Addresses {
 }
 
 impl AccountArgs {
-    async fn read(&self, client: &Client, kind: &AddressTypeArg, out: Printer) -> anyhow::Result<(Account, Network, AddressType)> {
+    async fn read(
+        &self,
+        client: &Client,
+        kind: &AddressTypeArg,
+        out: Printer,
+    ) -> anyhow::Result<(Account, Network, AddressType)> {
         let key = client.key(&self.name).await?;
         let wallet = wallet(&key, &self.path)?;
-        let AddressFormat::Bitcoin(network, kind) = AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
+        let AddressFormat::Bitcoin(network, kind) =
+            AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
         else {
             anyhow::bail!("the key has no Bitcoin addresses");
         };
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
-            return Err(UsageError("an account path has at most 3 levels: branch and index are the last two of 5".into()).into());
+            return Err(UsageError(
+                "an account path has at most 3 levels: branch and index are the last two of 5".into(),
+            )
+            .into());
         }
         warn(&key, AddressFormat::Bitcoin(network, kind), out);
         Ok((Account::new(&wallet, network)?, network, kind))
@@ -270,7 +296,12 @@ impl AccountArgs {
     }
 
     /// `tally key descriptor`
-    pub async fn descriptor(self, client: &Client, kind: &AddressTypeArg, out: Printer) -> anyhow::Result<CommandOutput> {
+    pub async fn descriptor(
+        self,
+        client: &Client,
+        kind: &AddressTypeArg,
+        out: Printer,
+    ) -> anyhow::Result<CommandOutput> {
         let (account, network, kind) = self.read(client, kind, out).await?;
         let [both, receive, change] = ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
         let (usual, electrum) = (account.descriptor_with_standard_origin(kind), account.slip132(kind));

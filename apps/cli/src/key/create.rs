@@ -3,7 +3,7 @@
 use super::show::{record, to_json};
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Progress, CommandOutput, UsageError};
+use crate::output::{CommandOutput, Progress, UsageError};
 use serde_json::Value;
 use tally_client::{Client, NodeInfo, RequestParams};
 use tally_domain::roster::NodeRole;
@@ -85,7 +85,9 @@ impl Create {
             return Err(UsageError("a threshold key needs --threshold, the number of nodes that sign".into()).into());
         };
         if self.home.is_some() || self.purpose == Some(Purpose::Wrap) {
-            return Err(UsageError("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into());
+            return Err(
+                UsageError("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into()
+            );
         }
         if self.purpose == Some(Purpose::Raw) && scheme != Scheme::Taproot {
             let message = "the purpose raw requires an HSM key, or a threshold key of scheme";
@@ -103,9 +105,10 @@ impl Create {
     async fn hsm_params(&self, client: &Client) -> anyhow::Result<RequestParams> {
         let scheme = HsmScheme::parse(&self.scheme).map_err(|e| UsageError(e.to_string()))?;
         if self.purpose == Some(Purpose::Wrap) {
-            return Err(
-                UsageError("a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into()).into()
-            );
+            return Err(UsageError(
+                "a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into(),
+            )
+            .into());
         }
         if self.threshold.is_some() || self.of.is_some() {
             return Err(UsageError("a key in an HSM has no shares: leave out --threshold and --of".into()).into());

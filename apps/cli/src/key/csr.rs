@@ -55,8 +55,10 @@ impl Csr {
         let public = match &key.backing {
             KeyBacking::Hsm { public_key, .. } if key.purpose == Purpose::Message => public_key.clone(),
             _ => {
-                let message =
-                    format!("{} cannot sign a certificate request: this requires an HSM key with the purpose `message`", key.name);
+                let message = format!(
+                    "{} cannot sign a certificate request: this requires an HSM key with the purpose `message`",
+                    key.name
+                );
                 return Err(UsageError(message).into());
             }
         };

@@ -22,10 +22,12 @@ pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<CommandOutput> {
         return Err(UsageError(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
     }
     if let KeyBacking::Threshold { scheme: Scheme::Taproot, .. } = &key.backing {
-        let message = "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
+        let message =
+            "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
         return Err(UsageError(message.into()).into());
     }
-    let public = key.to_public_key().ok_or_else(|| UsageError(format!("cannot parse the public key of {}", key.name)))?;
+    let public =
+        key.to_public_key().ok_or_else(|| UsageError(format!("cannot parse the public key of {}", key.name)))?;
     Ok(match format {
         Format::Pem => {
             let pem = public.to_pem();

@@ -5,8 +5,8 @@ use crate::intents::IntentStore;
 use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::simulate_intent;
 use serde_json::json;
-use tally_client::{Client, RetiredKey, Exit, RetirementAtNode, RequestParams};
-use tally_domain::key::end::{RetirementState, KeyRetirement};
+use tally_client::{Client, Exit, RequestParams, RetiredKey, RetirementAtNode};
+use tally_domain::key::end::{KeyRetirement, RetirementState};
 use tally_domain::{KeyName, Reason, RequestId};
 
 /// The arguments of both commands.
@@ -38,7 +38,12 @@ pub struct RetirementArgs {
 
 impl RetirementArgs {
     /// Runs the command. Exits with code 5 if any node has not completed the operation yet.
-    pub async fn run(self, client: &Client, store: &IntentStore, retirement: KeyRetirement) -> anyhow::Result<CommandOutput> {
+    pub async fn run(
+        self,
+        client: &Client,
+        store: &IntentStore,
+        retirement: KeyRetirement,
+    ) -> anyhow::Result<CommandOutput> {
         let Self { name, dry_run, yes, request_id, valid_for, note } = self;
         let params = match retirement {
             KeyRetirement::Retire => RequestParams::retire_key(name.clone()),
@@ -48,10 +53,18 @@ impl RetirementArgs {
         if dry_run {
             let (exit, lines, evaluation) = simulate_intent(client, &client.seal(params)?, None).await?;
             let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": evaluation });
-            return Ok(CommandOutput::with_exit(exit, format!("{}\nDry run: nothing was changed.", lines.join("\n")), json));
+            return Ok(CommandOutput::with_exit(
+                exit,
+                format!("{}\nDry run: nothing was changed.", lines.join("\n")),
+                json,
+            ));
         }
         if !yes {
-            return Err(UsageError(format!("{name}: {}; preview with --dry-run, or confirm with --yes", retirement.consequence())).into());
+            return Err(UsageError(format!(
+                "{name}: {}; preview with --dry-run, or confirm with --yes",
+                retirement.consequence()
+            ))
+            .into());
         }
         let prepared = store.prepare(client, params, request_id)?;
         let (outcome, goal) = match retirement {
@@ -72,7 +85,11 @@ fn render(name: &KeyName, goal: RetirementState, result: &RetiredKey) -> Command
     lines.extend(result.rule.iter().map(|rule| field("rule", rule)));
     lines.push(field("request", result.certified_by));
     if !missing.is_empty() {
-        lines.push("A quorum has approved the operation, and it is final. The remaining nodes apply it when they can. Run the same command again to finish and confirm it.".into());
+        lines.push(
+            "A quorum has approved the operation, and it is final. The remaining nodes apply it when they \
+             can. Run the same command again to finish and confirm it."
+                .into(),
+        );
     }
     let nodes = result.nodes.iter().map(|node_state| {
         json!({ "node": node_state.node.as_str(), "state": node_state.state.map(RetirementState::as_str), "reason": node_state.reason.map(Reason::as_str) })

@@ -2,7 +2,7 @@
 
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Printer, Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Printer, Progress, UsageError, field};
 use crate::policy::simulate_intent;
 use crate::profile::ProfileArg;
 use serde_json::{Value, json};
@@ -107,18 +107,25 @@ impl Shares {
         };
         // A retried request keeps its original epoch, even if it has completed in the meantime.
         let earlier = self.request_id.map(|id| store.find(client, id)).transpose()?.flatten();
-        let earlier = earlier.and_then(|sealed| ShareChangeParams::from_bytes(change.action(), &sealed.intent().content).ok());
+        let earlier =
+            earlier.and_then(|sealed| ShareChangeParams::from_bytes(change.action(), &sealed.intent().content).ok());
         let before = Holders { threshold, nodes: participants };
         if let Some(non_holder) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
             let holders = join_names(&before.nodes);
             let message = format!(
-                "{non_holder} holds no share of {key}; the holders are {holders}. Use `tally key reshare` to give shares to other nodes"
+                "{non_holder} holds no share of {key}; the holders are {holders}. Use `tally key reshare` to give \
+                 shares to other nodes"
             );
             return Err(UsageError(message).into());
         }
         let after =
             change.after(&before).map_err(|bad| UsageError(bad.metadata.get("detail").cloned().unwrap_or_default()))?;
-        Ok(Plan { key, order: ShareChangeParams { from: earlier.map_or(epoch, |order| order.from), change }, before, after })
+        Ok(Plan {
+            key,
+            order: ShareChangeParams { from: earlier.map_or(epoch, |order| order.from), change },
+            before,
+            after,
+        })
     }
 }
 
@@ -160,7 +167,10 @@ impl Plan {
         let mut lines = if shares.switched {
             vec![
                 format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.after),
-                field("backups", "t backups of the old shares can still reconstruct the key: see `tally recovery status`"),
+                field(
+                    "backups",
+                    "t backups of the old shares can still reconstruct the key: see `tally recovery status`",
+                ),
             ]
         } else {
             vec![
@@ -174,7 +184,8 @@ impl Plan {
             field(
                 "behind",
                 format!(
-                    "{node} may still hold another share. If it is unreachable, it switches when it returns; otherwise refresh again"
+                    "{node} may still hold another share. If it is unreachable, it switches when it returns; \
+                     otherwise refresh again"
                 ),
             )
         };

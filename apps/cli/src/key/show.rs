@@ -41,7 +41,9 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
 pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> CommandOutput {
     let covering: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![record(k)];
-    lines.extend(signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())));
+    lines.extend(
+        signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())),
+    );
     lines.extend(covering.iter().map(|f| field("FROZEN", freeze::line(f))));
     let mut document = to_json(k);
     if let Value::Object(members) = &mut document {

@@ -19,8 +19,10 @@ fn lines(command: &Command, path: &str, into: &mut Lines) {
     into.insert(format!("{path}\t\tis there"));
     into.extend(command.get_all_aliases().map(|alias| format!("{path}\t\tis also {alias}")));
     for argument in command.get_arguments().filter(|a| !is_builtin(a)) {
-        let not_with =
-            command.get_arg_conflicts_with(argument).into_iter().map(|other| format!("{CONFLICTS_WITH}{}", name(other)));
+        let not_with = command
+            .get_arg_conflicts_with(argument)
+            .into_iter()
+            .map(|other| format!("{CONFLICTS_WITH}{}", name(other)));
         let facts = facts(argument).into_iter().chain(not_with);
         into.extend(facts.map(|fact| format!("{path}\t{}\t{fact}", name(argument))));
     }

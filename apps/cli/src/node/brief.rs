@@ -1,6 +1,6 @@
 //! The short form of `tally node status`: one line per node, followed only by items that need attention.
 
-use super::{certificates, state_sync, replicas, sinks, suspicion};
+use super::{certificates, replicas, sinks, state_sync, suspicion};
 use crate::freeze;
 use crate::output::field;
 use tally_client::{ClientError, NodeInfo};

@@ -1,8 +1,8 @@
 //! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
 use super::health::NodeResponse;
-use crate::output::field;
 use crate::formatting::utc;
+use crate::output::field;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tally_client::{CertificateInfo, NodeInfo};
@@ -38,7 +38,8 @@ pub fn expired(responses: &[NodeResponse<'_>]) -> BTreeSet<String> {
     let nodes = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
     let past_expiry = nodes.flat_map(|node| {
         let past_expiry = node.certificates.iter().filter(|c| c.whose != "client" && c.not_after <= node.time);
-        past_expiry.map(|c| format!("the TLS certificate of {} has expired", owner_name(node, c).trim_start_matches("peer ")))
+        past_expiry
+            .map(|c| format!("the TLS certificate of {} has expired", owner_name(node, c).trim_start_matches("peer ")))
     });
     past_expiry.collect()
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{ClientError, NodeInfo, QuorumInfo};
 use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::roster::NodeRole;
-use tally_domain::time::{median_offset, format_offset, format_duration};
+use tally_domain::time::{format_duration, format_offset, median_offset};
 use tally_domain::{NodeName, UnixMillis};
 
 /// An endpoint and its response.
@@ -76,7 +76,10 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
         found.extend(super::replicas::problems(node));
         found.extend(super::suspicion::problems(node));
         if node.recovering {
-            found.push(format!("{} was restored from an older copy, and is inactive until its peers accept it", node.node));
+            found.push(format!(
+                "{} was restored from an older copy, and is inactive until its peers accept it",
+                node.node
+            ));
         }
         if let Some((_, Some(_))) = node.work.reload {
             found.push(format!("the last reload of {} was refused", node.node));
@@ -94,11 +97,9 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
     if bundles.len() > 1 {
         found.push("the nodes have different policy bundles".into());
     }
-    found.extend(
-        skewed_clocks(responses)
-            .iter()
-            .map(|(node, off)| format!("the clock of {node} is {}, compared with most nodes: correct it", format_offset(*off))),
-    );
+    found.extend(skewed_clocks(responses).iter().map(|(node, off)| {
+        format!("the clock of {node} is {}, compared with most nodes: correct it", format_offset(*off))
+    }));
     found.extend(VoterAvailability::of(responses).filter(|votes| !votes.has_quorum()).map(|votes| votes.describe()));
     found
 }
@@ -107,7 +108,8 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
 pub fn skewed_clocks(responses: &[NodeResponse<'_>]) -> BTreeMap<NodeName, i64> {
     let mut off = BTreeMap::new();
     for node in responses.iter().filter_map(|(_, response)| response.as_ref().ok()) {
-        let peer_offsets = || node.peers.iter().filter(|p| p.reachable).filter_map(|p| Some((&p.node, p.clock_offset_ms?)));
+        let peer_offsets =
+            || node.peers.iter().filter(|p| p.reachable).filter_map(|p| Some((&p.node, p.clock_offset_ms?)));
         let majority_offset = median_offset(peer_offsets().map(|(_, offset)| offset));
         if is_skewed(majority_offset) {
             off.insert(node.node.clone(), majority_offset.saturating_neg());
@@ -173,7 +175,8 @@ impl VoterAvailability {
                 )
             }
             (true, 0) => format!(
-                "limits apply: all {voters} voters must agree, and none may be unreachable; a request that matches no limit needs only its key's signers"
+                "limits apply: all {voters} voters must agree, and none may be unreachable; a request that matches \
+                 no limit needs only its key's signers"
             ),
             (true, spare) => format!("limits apply: {votes} of {voters} voters must agree; {spare} may be unreachable"),
         }
@@ -249,7 +252,9 @@ mod tests {
         for disqualify in disqualify {
             let mut one = without(1);
             disqualify(&mut one.peers[0]);
-            assert!(problems_of(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5")));
+            assert!(
+                problems_of(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5"))
+            );
         }
         // It is sufficient for one leader to reach a quorum.
         assert!(problems(&[("a", Ok(without(2))), ("b", Ok(without(0)))]).is_empty());
@@ -257,7 +262,9 @@ mod tests {
 
     #[test]
     fn clock_skew_of_a_day_is_reported_whichever_node_is_queried() {
-        let off = |responses: &[NodeResponse<'_>]| skewed_clocks(responses).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect();
+        let off = |responses: &[NodeResponse<'_>]| {
+            skewed_clocks(responses).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect()
+        };
         let expected: Vec<(String, i64)> = vec![("node-3".into(), DAY_MS)];
         let right = || among("node-1", &[("node-2", 40), ("node-3", DAY_MS)]);
         let wrong = || among("node-3", &[("node-1", -DAY_MS), ("node-2", 40 - DAY_MS)]);

@@ -76,7 +76,9 @@ pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
     };
     let views = |by: &[(usize, usize)]| by.iter().filter_map(view).collect::<Views<'_>>();
     let mut all: Vec<SignerHealth> = Vec::new();
-    for health in groups.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by))) {
+    for health in
+        groups.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by)))
+    {
         match all.iter_mut().find(|other| {
             (other.frozen, other.t, &other.holders, &other.sets)
                 == (health.frozen, health.t, &health.holders, &health.sets)
@@ -220,7 +222,8 @@ fn find_signer<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigne
 /// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
 fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
     let own = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| find_signer(view, node));
-    let others: Vec<_> = views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| find_signer(view, node)).collect();
+    let others: Vec<_> =
+        views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| find_signer(view, node)).collect();
     let reported = others.iter().filter_map(|signer| signer.share);
     let is = |signer: &KeySigner, word: &str| signer.barred.as_deref() == Some(word);
     let is_unreachable = own.is_none() && !others.is_empty() && others.iter().all(|signer| is(signer, "away"));
@@ -286,7 +289,8 @@ mod tests {
     #[test]
     fn frozen_key_is_not_reported_as_able_to_sign() {
         let frozen = NodeInfo { freezes: vec![freeze(Scope::All)], ..report_from("node-1", [GOOD; 3]) };
-        let line = "key hot: FROZEN until a majority unfreezes it; after that: signs with any 2 of node-1, node-2, node-3";
+        let line =
+            "key hot: FROZEN until a majority unfreezes it; after that: signs with any 2 of node-1, node-2, node-3";
         assert_eq!(verdict(vec![frozen]), (true, line.into()));
     }
 
@@ -294,8 +298,8 @@ mod tests {
     fn first_lost_share_is_reported() {
         // A node's report on itself outweighs the reports of others.
         let views = vec![report_from("node-1", [GOOD; 3]), report_from("node-3", [GOOD, GOOD, ("unsealable", "")])];
-        let line = "key hot: signs only with node-1 and node-2: losing one more share loses the key; node-3 has lost its share: its \
-                    HSM does not have the key that encrypted it";
+        let line = "key hot: signs only with node-1 and node-2: losing one more share loses the key; node-3 has lost \
+             its share: its HSM does not have the key that encrypted it";
         assert_eq!(verdict(views), (false, line.into()));
         let (healthy, line) = verdict(vec![report_from("node-1", [GOOD, ("missing", ""), ("damaged", "away")])]);
         assert!(!healthy && line.starts_with("key hot: LOST: 1 of the 2 required shares remain"), "{line}");
@@ -304,7 +308,8 @@ mod tests {
     #[test]
     fn unreachable_fenced_or_banned_nodes_are_in_no_signer_set() {
         let (healthy, line) = verdict(vec![report_from("node-1", [GOOD, GOOD, ("opens", "away")])]);
-        let is_unreachable = "signs only with node-1 and node-2: one more unreachable node can stop signing; node-3 is unreachable";
+        let is_unreachable =
+            "signs only with node-1 and node-2: one more unreachable node can stop signing; node-3 is unreachable";
         assert!(!healthy && line.ends_with(is_unreachable), "{line}");
         // Node 1 has banned node 3; node 2 has not, and signs with it.
         let banned = vec![report_from("node-1", [GOOD, GOOD, ("opens", "banned")]), report_from("node-2", [GOOD; 3])];
@@ -317,7 +322,10 @@ mod tests {
 
     #[test]
     fn newly_started_node_is_not_unreachable_just_because_a_peer_has_not_seen_it() {
-        let views = vec![report_from("node-1", [GOOD, GOOD, ("opens", "away")]), report_from("node-3", [("", "away"), GOOD, GOOD])];
+        let views = vec![
+            report_from("node-1", [GOOD, GOOD, ("opens", "away")]),
+            report_from("node-3", [("", "away"), GOOD, GOOD]),
+        ];
         assert_eq!(verdict(views), (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
     }
 

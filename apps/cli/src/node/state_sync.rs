@@ -10,7 +10,17 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     let Some(sync) = &node.learning else { return Vec::new() };
     let head = format!("can vote after state sync from {} nodes, including all signers", sync.needed);
     let sources = sync.tellers.iter().map(|t| {
-        field("", format!("{} ({}): {} request IDs, {} reservations, {} key names", t.node, state(t), t.ids, t.claims, t.names))
+        field(
+            "",
+            format!(
+                "{} ({}): {} request IDs, {} reservations, {} key names",
+                t.node,
+                state(t),
+                t.ids,
+                t.claims,
+                t.names
+            ),
+        )
     });
     std::iter::once(field("SYNCING", head)).chain(sources).collect()
 }
@@ -32,7 +42,9 @@ pub fn problem(node: &NodeInfo) -> Option<String> {
     let sync = node.learning.as_ref()?;
     let unfinished: Vec<_> = sync.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
     let why = if sync.tellers.len() < sync.needed as usize {
-        "too few sync sources remain, so it cannot finish state sync and must be replaced; see docs/operate/state-sync.md".into()
+        "too few sync sources remain, so it cannot finish state sync and must be replaced; see \
+         docs/operate/state-sync.md"
+            .into()
     } else if unfinished.is_empty() {
         "it is storing the keys that it received".into()
     } else {

@@ -9,12 +9,16 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let bans = node.bans.iter().map(|b| field("BANNED", format!("{} for key {}: {}", b.node, b.key, b.what)));
     let reported = node.suspicions.heard_bans.iter();
-    let reported = reported.map(|b| field("reported ban", format!("{} reports that it has banned {} for key {}", b.by, b.node, b.key)));
+    let reported = reported
+        .map(|b| field("reported ban", format!("{} reports that it has banned {} for key {}", b.by, b.node, b.key)));
     let interrupted = node.suspicions.interrupted_checks.iter().map(|c| {
         let ago = node.time.0.saturating_sub(c.last_at.0) / 3_600_000;
         let warning = match c.times {
             0 | 1 => String::new(),
-            _ => format!("; an attack could cause this, and {INTERRUPTIONS_MAX} interruptions block the peer until the key is refreshed"),
+            _ => format!(
+                "; an attack could cause this, and {INTERRUPTIONS_MAX} interruptions block the peer until \
+                 the key is refreshed"
+            ),
         };
         let message = format!("{} x with {} for key {}, last noticed {ago} h ago{warning}", c.times, c.node, c.key);
         field("interrupted checks", message)
@@ -29,7 +33,8 @@ pub fn problems(node: &NodeInfo) -> Vec<String> {
         let InterruptedCheckInfo { key, node: peer, times, .. } = c;
         let name = &node.node;
         format!(
-            "{name} no longer signs with {peer} for key {key} after {times} interrupted checks: run `tally key refresh {key}`"
+            "{name} no longer signs with {peer} for key {key} after {times} interrupted checks: run `tally key \
+             refresh {key}`"
         )
     };
     blocked.map(line).collect()
@@ -46,8 +51,11 @@ pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
     let interrupted = node.suspicions.interrupted_checks.iter().map(
         |c| json!({ "key": c.key.as_str(), "node": c.node.as_str(), "times": c.times, "last_at_ms": c.last_at.0 }),
     );
-    let fields =
-        [("bans", bans.collect::<Vec<_>>()), ("heard_bans", reported.collect()), ("interrupted_checks", interrupted.collect())];
+    let fields = [
+        ("bans", bans.collect::<Vec<_>>()),
+        ("heard_bans", reported.collect()),
+        ("interrupted_checks", interrupted.collect()),
+    ];
     fields.into_iter().map(|(name, list)| (name.to_owned(), Value::Array(list))).collect()
 }
 

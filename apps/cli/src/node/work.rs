@@ -1,7 +1,7 @@
 //! A node's workload, the last signature time of each key, and the result of its last reload.
 
-use crate::output::field;
 use crate::formatting::utc;
+use crate::output::field;
 use serde_json::{Value, json};
 use tally_client::{KeyUse, NodeInfo, PresignatureStock, WorkInfo};
 use tally_domain::UnixMillis;
@@ -23,7 +23,11 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         PresignatureStock { ready, wanted } => format!("; {ready} presignatures ready, {wanted} wanted"),
     };
     let listed = work.keys.iter().take(KEYS_MAX);
-    lines.extend(listed.map(|key| field("key", format!("{} ({}): {}{}", key.name, key.state, signed(key), presignature_text(key)))));
+    lines.extend(
+        listed.map(|key| {
+            field("key", format!("{} ({}): {}{}", key.name, key.state, signed(key), presignature_text(key)))
+        }),
+    );
     match work.keys.len().saturating_sub(KEYS_MAX) {
         0 => {}
         more => lines.push(field("", format!("and {more} more; --json shows them"))),

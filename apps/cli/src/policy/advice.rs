@@ -15,15 +15,16 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     for ((id, effect), rule) in bundle.rules().zip(rules(&policy)) {
         if effect == Effect::Permit && rule.contains("Action::\"sign\"") && !rule.contains("context.tx.fee") {
             found.push(format!(
-                "permit `{id}` does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can all go \
-                 to fees"
+                "permit `{id}` does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can \
+                 all go to fees"
             ));
         }
     }
     let (admins, needed) = (bundle.admins().names().len(), bundle.admins().needed().unwrap_or(usize::MAX));
     if needed <= admins / 2 {
         found.push(format!(
-            "{needed} of {admins} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half"
+            "{needed} of {admins} admins can sign a bundle: that many can remove the others immediately, and the \
+             others could do the same; require more than half"
         ));
     }
     found.extend(bundle.cluster_wide_permits().into_iter().map(|(rule, action)| cross_tenant_warning(rule, action)));
@@ -33,7 +34,9 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let example_key_count =
         example_keys().filter(|key| text("groups.toml").contains(key) || text("roster.toml").contains(key)).count();
     if example_key_count > 0 {
-        found.push(format!("{example_key_count} approver or admin keys come from the example bundle: anyone can sign with them"));
+        found.push(format!(
+            "{example_key_count} approver or admin keys come from the example bundle: anyone can sign with them"
+        ));
     }
     found
 }
@@ -43,12 +46,11 @@ fn cross_tenant_warning(rule: &str, action: &str) -> String {
     let effect = match action {
         "veto_policy" => "the bundle of all tenants: if that is intended, add `resource == Key::\"*\"`",
         _ => {
-            "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \"all\" there if that is intended"
+            "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \
+             \"all\" there if that is intended"
         }
     };
-    format!(
-        "permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {effect}"
-    )
+    format!("permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {effect}")
 }
 
 /// Explains which approvals cannot be obtained, for which client, and why.
@@ -56,7 +58,9 @@ pub fn unmet(u: &UnsatisfiableQuorum) -> String {
     let (required, group) = (u.required.needed, &u.required.group);
     let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
     format!(
-        "permit `{}` requires {required} of {group}, which requests from client `{}` can never get: only {} of {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add approvers to the group",
+        "permit `{}` requires {required} of {group}, which requests from client `{}` can never get: only {} of \
+         {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add \
+         approvers to the group",
         u.rule,
         u.client,
         required - u.missing,

@@ -56,7 +56,9 @@ pub fn summary_lines(bundle: &Bundle) -> Vec<String> {
     lines.extend(summary.forbids.iter().map(|id| field("forbid", id)));
     lines.extend(summary.limits.iter().map(|id| field("limit", id)));
     lines.extend(summary.risk_providers.iter().map(|name| field("risk provider", name)));
-    lines.extend(summary.groups.iter().map(|(name, approvers)| field("group", format!("{name}, {approvers} approvers"))));
+    lines.extend(
+        summary.groups.iter().map(|(name, approvers)| field("group", format!("{name}, {approvers} approvers"))),
+    );
     lines.extend(summary.lists.iter().map(|(name, entries)| field("list", format!("{name}, {entries} addresses"))));
     lines
 }

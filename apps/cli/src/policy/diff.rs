@@ -7,14 +7,16 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use tally_domain::ClientId;
-use tally_policy::{Bundle, Change, Direction, changes, node_change, span_words, is_restrictive};
+use tally_policy::{Bundle, Change, Direction, changes, is_restrictive, node_change, span_words};
 
 /// The argument that selects a node's active bundle instead of a file.
 pub const ACTIVE: &str = "ACTIVE";
 
 pub async fn with_active(profile: &ProfileArg, new: &Path) -> anyhow::Result<CommandOutput> {
     let bytes = profile.client()?.signed_policy().await?;
-    let bytes = bytes.ok_or_else(|| UsageError("the node's policy is an unsigned directory; pass its path instead of ACTIVE".into()))?;
+    let bytes = bytes.ok_or_else(|| {
+        UsageError("the node's policy is an unsigned directory; pass its path instead of ACTIVE".into())
+    })?;
     let old = read::from_bytes(&bytes, "the node's bundle")?;
     let (lines, json) = describe(&old.bundle, &read::load(new)?.bundle);
     Ok(CommandOutput::success(lines.join("\n"), json))
@@ -34,12 +36,16 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let headline = match (changes.is_empty(), immediate) {
         (true, _) => "no change affects policy decisions: the bundle can take effect immediately".to_owned(),
         (false, true) => "all changes are restrictive: the bundle can take effect immediately".to_owned(),
-        (false, false) => format!("at least one change is permissive: the bundle is time-locked for {delay}, and can be vetoed during that time"),
+        (false, false) => format!(
+            "at least one change is permissive: the bundle is time-locked for {delay}, and can be vetoed during that \
+             time"
+        ),
     };
     let (headline, (plan, nodes_json)) = match node_change(old, new) {
         Ok(change) if change.is_empty() => (headline, (Vec::new(), Value::Null)),
         Ok(change) => {
-            let headline = "the cluster's nodes change: the bundle takes effect without a time lock, once the voters' operators consent";
+            let headline = "the cluster's nodes change: the bundle takes effect without a time lock, once the \
+                 voters' operators consent";
             (headline.to_owned(), nodes::plan(old.roster(), new.roster(), &change))
         }
         Err(why) => (headline, (vec![field("nodes refuse it", &why)], json!({ "refused": why.to_string() }))),
@@ -58,7 +64,8 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
 }
 
 fn change_lines(change: &Change) -> Vec<String> {
-    let mut lines = vec![field(direction_name(change.direction), format!("{}: {}", location(change), change.description))];
+    let mut lines =
+        vec![field(direction_name(change.direction), format!("{}: {}", location(change), change.description))];
     let text = |sign: char, text: &Option<String>| {
         let lines = text.iter().flat_map(|text| text.lines());
         lines.map(|line| format!("      {sign} {}", printable(line))).collect::<Vec<_>>()
@@ -102,7 +109,8 @@ impl<'a> SplitAdvice<'a> {
         // rights.
         let alone = |change: &&Change| change.removed_with.as_ref().is_none_or(|client| !waiting.contains(client));
         let restrictive = changes.iter().filter(|change| change.direction == Direction::Restrictive);
-        let first = if restrictive.clone().count() < changes.len() { restrictive.filter(alone).collect() } else { Vec::new() };
+        let first =
+            if restrictive.clone().count() < changes.len() { restrictive.filter(alone).collect() } else { Vec::new() };
         let is_blocked = |client: &ClientId| {
             let squeezed = |text: &str| text.split_whitespace().collect::<String>();
             let rule = block_rule(client);
@@ -120,7 +128,9 @@ impl<'a> SplitAdvice<'a> {
                     .into(),
             );
             lines.extend(
-                self.first.iter().map(|change| field("immediate", format!("{}: {}", location(change), change.description))),
+                self.first
+                    .iter()
+                    .map(|change| field("immediate", format!("{}: {}", location(change), change.description))),
             );
         }
         for client in &self.can_freeze_or_veto {
@@ -135,7 +145,8 @@ impl<'a> SplitAdvice<'a> {
     fn json(&self) -> Value {
         let first: Vec<_> =
             self.first.iter().map(|change| json!({ "file": change.file, "item": change.item })).collect();
-        let block_rule: Vec<_> = self.can_freeze_or_veto.iter().map(|c| json!({ "client": c.as_str(), "rule": block_rule(c) })).collect();
+        let block_rule: Vec<_> =
+            self.can_freeze_or_veto.iter().map(|c| json!({ "client": c.as_str(), "rule": block_rule(c) })).collect();
         json!({ "first": first, "stop": block_rule })
     }
 }

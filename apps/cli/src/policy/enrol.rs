@@ -2,8 +2,8 @@
 //! existing roster text is preserved, including comments.
 
 use crate::enrolment::{Enrolment, Entry};
-use crate::output::{CommandOutput, UsageError, field};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError, field};
 use crate::{bundle, disk, input, keyfile};
 use serde::Deserialize;
 use serde_json::json;
@@ -83,8 +83,9 @@ impl Enrol {
         let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
         let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
         for (enrolment, path) in cards.iter().zip(&self.cards) {
-            let outcome =
-                self.add(&mut text, enrolment, is_first).map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
+            let outcome = self
+                .add(&mut text, enrolment, is_first)
+                .map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
             lines.extend(enrolment.entry.lines().into_iter().chain([field("roster", outcome)]));
             enrolled.push(json!({ "card": enrolment.entry.to_json(), "outcome": outcome }));
         }
@@ -105,7 +106,10 @@ impl Enrol {
     }
 
     fn first_files(&self, cards: &[Enrolment]) -> Result<Files, UsageError> {
-        let node = cards.iter().find(|enrolment| matches!(enrolment.entry, Entry::Node(_))).filter(|_| !self.admins.is_empty());
+        let node = cards
+            .iter()
+            .find(|enrolment| matches!(enrolment.entry, Entry::Node(_)))
+            .filter(|_| !self.admins.is_empty());
         let Some(Enrolment { cluster, .. }) = node else {
             return Err(UsageError(format!(
                 "{} holds no bundle, and a first one needs the nodes' enrolment files and --admin",
@@ -139,7 +143,11 @@ impl Enrol {
             ),
             Entry::Client(client) => match roster.client(&client.id) {
                 None => {
-                    text.push_str(&format!("{}groups = {}\n", enrolment.entry.table(), Value::from(self.groups.clone())));
+                    text.push_str(&format!(
+                        "{}groups = {}\n",
+                        enrolment.entry.table(),
+                        Value::from(self.groups.clone())
+                    ));
                     "added"
                 }
                 Some(old) if (&old.tenant, &old.intent_key) != (&client.tenant, &client.intent_key) => {

@@ -1,9 +1,9 @@
 //! Formats a policy decision on a request, and the request's charges to velocity limits.
 
-use crate::output::field;
 use crate::formatting::{remaining_time, units};
+use crate::output::field;
 use serde_json::{Value, json};
-use tally_client::{EvaluationInfo, LimitChargeInfo, BucketUsage};
+use tally_client::{BucketUsage, EvaluationInfo, LimitChargeInfo};
 use tally_domain::{Reason, UnixMillis};
 use tally_policy::span_words;
 
@@ -19,7 +19,8 @@ pub enum UsageTime {
 /// Formats a decision: the verdict, the bundle and the reasons.
 pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
     let reason = evaluation.reason.as_deref().map(|r| format!(" {r}")).unwrap_or_default();
-    let rules = if evaluation.rules.is_empty() { String::new() } else { format!(" by rule {}", evaluation.rules.join(", ")) };
+    let rules =
+        if evaluation.rules.is_empty() { String::new() } else { format!(" by rule {}", evaluation.rules.join(", ")) };
     let verdict = match evaluation.verdict.as_str() {
         "needs-approval" => "NEED APPROVALS".to_owned(),
         verdict => verdict.to_uppercase(),
@@ -39,7 +40,8 @@ pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
 }
 
 /// Limits are charged when the request is signed, not while it is pending approval.
-const WAITS_FOR_BUDGET: &str = "the request can be approved now; it is signed when enough budget is available, unless it expires first";
+const WAITS_FOR_BUDGET: &str =
+    "the request can be approved now; it is signed when enough budget is available, unless it expires first";
 
 /// If a limit is shared with other tenants, only a real signing request reveals whether budget remains.
 const SHARED_LIMIT_NOTE: &str = "also applies, but is not evaluated: it is shared with other tenants";
@@ -51,7 +53,8 @@ pub fn fact_lines(evaluation: &EvaluationInfo) -> Vec<String> {
 
 /// Formats the reasons for a decision, excluding limits.
 pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
-    let near = evaluation.near_misses.iter().map(|(rule, condition)| field("near miss", format!("{rule}: {condition}")));
+    let near =
+        evaluation.near_misses.iter().map(|(rule, condition)| field("near miss", format!("{rule}: {condition}")));
     let mut lines: Vec<_> = near.collect();
     lines.extend(evaluation.missing.iter().map(|way| field("missing", way)));
     let approvers: Vec<_> = evaluation.approvers.iter().map(ToString::to_string).collect();
@@ -67,11 +70,17 @@ pub fn charge(c: &LimitChargeInfo, when: UsageTime) -> String {
     let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let bucket = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
     let in_units = |n| units(c.decimals, n);
-    let charged = format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), span_words(c.window_ms));
+    let charged =
+        format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), span_words(c.window_ms));
     match (&c.stands, when) {
         (None, _) => charged,
         (Some(usage), UsageTime::Now(now)) => {
-            format!("{charged}; other requests have used {}, {} left{}", in_units(usage.taken), in_units(usage.left), over_limit_suffix(usage, now))
+            format!(
+                "{charged}; other requests have used {}, {} left{}",
+                in_units(usage.taken),
+                in_units(usage.left),
+                over_limit_suffix(usage, now)
+            )
         }
         (Some(usage), UsageTime::Past(then)) => {
             format!(
@@ -141,10 +150,12 @@ mod tests {
         };
         let text = lines(&evaluation, UsageTime::Now(UnixMillis(0))).join("\n");
         assert!(text.starts_with("WOULD DENY POLICY_DENIED\n"), "{text}");
-        let unread = EvaluationInfo { reason: Some("KEY_NOT_FOUND".into()), facts: String::new(), ..evaluation.clone() };
+        let unread =
+            EvaluationInfo { reason: Some("KEY_NOT_FOUND".into()), facts: String::new(), ..evaluation.clone() };
         let expected = format!("WOULD DENY KEY_NOT_FOUND: {}", Reason::KeyNotFound.sentence());
         assert_eq!(lines(&unread, UsageTime::Now(UnixMillis(0)))[0], expected);
-        let near: Vec<_> = text.lines().filter_map(|line| line.trim().strip_prefix("near miss")).map(str::trim).collect();
+        let near: Vec<_> =
+            text.lines().filter_map(|line| line.trim().strip_prefix("near miss")).map(str::trim).collect();
         let first = "payouts-small: context.tx.amount.lessThanOrEqual(decimal(\"1000\"))";
         assert_eq!(near, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
         assert!(text.contains("vendors-day: also applies, but is not evaluated"), "{text}");

@@ -1,11 +1,11 @@
 //! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
 //! limit usage at the time, and its current state.
 
-use super::evaluation::{UsageTime, charge, charge_json, fact_lines, to_json as judgement_json, reason_lines};
+use super::evaluation::{UsageTime, charge, charge_json, fact_lines, reason_lines, to_json as judgement_json};
 use super::read;
+use crate::formatting::{remaining_time, utc};
 use crate::output::{CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::formatting::{remaining_time, utc};
 use serde_json::{Value, json};
 use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};
@@ -53,7 +53,8 @@ fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMi
 /// Ranks outcomes, most informative first: a result, then a rejection or cancellation, then the states that a leader
 /// reports.
 fn rank(outcome: &OutcomeInfo) -> usize {
-    let ranking = ["completed", "rejected", "cancelled", "expired", "approved", "awaiting-approval", "refused", "denied"];
+    let ranking =
+        ["completed", "rejected", "cancelled", "expired", "approved", "awaiting-approval", "refused", "denied"];
     ranking.iter().position(|state| *state == outcome.state).unwrap_or(ranking.len())
 }
 
@@ -62,8 +63,12 @@ fn describe_outcome(o: &OutcomeInfo, now: UnixMillis) -> String {
     // Omit the reason if it only repeats the state.
     let reason = o.reason.as_deref().filter(|reason| !reason.eq_ignore_ascii_case(&o.state));
     let reason = reason.map(|reason| format!(" {reason}")).unwrap_or_default();
-    let limit = o.limit.as_deref().map(|limit| format!(", limit {limit} has too little budget left")).unwrap_or_default();
-    let availability = o.room_at.map(|at| format!("; available in {}", remaining_time(at.0.saturating_sub(now.0)))).unwrap_or_default();
+    let limit =
+        o.limit.as_deref().map(|limit| format!(", limit {limit} has too little budget left")).unwrap_or_default();
+    let availability = o
+        .room_at
+        .map(|at| format!("; available in {}", remaining_time(at.0.saturating_sub(now.0))))
+        .unwrap_or_default();
     match o.state.as_str() {
         "approved" if reason.is_empty() => "APPROVED, not signed yet".into(),
         "approved" => format!("APPROVED, not signed yet:{reason}{limit}{availability}"),
@@ -109,7 +114,8 @@ fn decision_lines(d: &DecisionInfo, with_facts: bool) -> Vec<String> {
     }
     // If the log entry records no limits, take them from the bundle that was active then.
     let written = !d.limits.is_empty();
-    let charges = if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |evaluation| &evaluation.charges) };
+    let charges =
+        if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |evaluation| &evaluation.charges) };
     lines.extend(charges.iter().map(|c| field("limit", charge(c, UsageTime::Past(d.time)))));
     lines
 }
@@ -159,7 +165,8 @@ mod tests {
             room_at: Some(now.plus(90_000)),
             ..outcome("approved", Some("VELOCITY_LIMIT"))
         };
-        let approved = "APPROVED, not signed yet: VELOCITY_LIMIT, limit hour has too little budget left; available in 1 min 30 s";
+        let approved =
+            "APPROVED, not signed yet: VELOCITY_LIMIT, limit hour has too little budget left; available in 1 min 30 s";
         assert_eq!(describe_outcome(&full, now), approved);
         assert_eq!(describe_outcome(&outcome("approved", None), now), "APPROVED, not signed yet");
         assert_eq!(describe_outcome(&outcome("refused", Some("VELOCITY_LIMIT")), now), "REFUSED VELOCITY_LIMIT");

@@ -2,8 +2,8 @@
 
 use super::{read, show};
 use crate::disk::{self, Mode};
-use crate::output::{CommandOutput, UsageError, field, error_chain};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError, error_chain, field};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -33,10 +33,15 @@ impl Fetch {
             Ok(read) => format!("version {}, {}", read.bundle.version(), read.bundle.digest()),
             Err(error) => error_chain(error),
         };
-        let lines =
-            responses.iter().map(|(endpoint, response)| field(endpoint, describe(response))).collect::<Vec<_>>().join("\n");
-        let nodes: Vec<_> =
-            responses.iter().map(|(endpoint, response)| json!({ "endpoint": endpoint, "answer": describe(response) })).collect();
+        let lines = responses
+            .iter()
+            .map(|(endpoint, response)| field(endpoint, describe(response)))
+            .collect::<Vec<_>>()
+            .join("\n");
+        let nodes: Vec<_> = responses
+            .iter()
+            .map(|(endpoint, response)| json!({ "endpoint": endpoint, "answer": describe(response) }))
+            .collect();
         // Admins will edit and sign these files, so require a majority of endpoints instead of trusting one node.
         let good = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
         let agreed = good().find(|one| {
@@ -46,8 +51,9 @@ impl Fetch {
             if good().next().is_none() {
                 responses.into_iter().try_for_each(|(_, response)| response.map(drop))?;
             }
-            let text =
-                format!("nothing was written: more than half of the profile's endpoints must have the same active bundle\n{lines}");
+            let text = format!(
+                "nothing was written: more than half of the profile's endpoints must have the same active bundle\n{lines}"
+            );
             return Ok(CommandOutput::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
         };
         disk::create(&out, signed.to_bytes(), Mode::Public)?;
@@ -64,6 +70,7 @@ impl Fetch {
 
 async fn active(node: Client) -> anyhow::Result<read::LoadedBundle> {
     let bytes = node.once().signed_policy().await?;
-    let bytes = bytes.ok_or_else(|| UsageError("the node's policy is an unsigned directory; copy that directory instead".into()))?;
+    let bytes = bytes
+        .ok_or_else(|| UsageError("the node's policy is an unsigned directory; copy that directory instead".into()))?;
     read::from_bytes(&bytes, "the node's bundle")
 }

@@ -1,7 +1,7 @@
 //! `tally policy init`
 
-use crate::output::{CommandOutput, UsageError};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::Path;

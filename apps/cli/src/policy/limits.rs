@@ -1,12 +1,12 @@
 //! `tally policy limits`: the usage of each velocity limit, combined from the records of all nodes.
 
+use crate::formatting::{self, remaining_time};
 use crate::output::{CommandOutput, field};
 use crate::policy::read::now;
-use crate::formatting::{self, remaining_time};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tally_client::{Client, Exit, LimitInfo, LimitsInfo, BucketInfo, together};
+use tally_client::{BucketInfo, Client, Exit, LimitInfo, LimitsInfo, together};
 use tally_domain::UnixMillis;
 
 /// Asks every endpoint.
@@ -22,7 +22,8 @@ pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
         lines.push(empty_message(quorum.limits).into());
     } else {
         lines.push(format!(
-            "Based on the records of {responded} of {} voters. The usage shown is an upper bound{}. Failed attempts count until the window has passed.",
+            "Based on the records of {responded} of {} voters. The usage shown is an upper bound{}. Failed attempts \
+             count until the window has passed.",
             quorum.voters,
             if is_quorum { "" } else { ", but fewer than a quorum responded, and other nodes may have recorded more" }
         ));
@@ -77,9 +78,9 @@ fn name(bucket: &BucketInfo) -> String {
 
 fn bucket_usage(limit: &LimitInfo, bucket: &BucketInfo, now: UnixMillis) -> String {
     let (used, remaining) = (bucket.used(), limit.max.saturating_sub(bucket.used()));
-    let next = bucket
-        .next_free()
-        .map_or(String::new(), |at| format!("; more becomes available in {}", remaining_time(at.0.saturating_sub(now.0))));
+    let next = bucket.next_free().map_or(String::new(), |at| {
+        format!("; more becomes available in {}", remaining_time(at.0.saturating_sub(now.0)))
+    });
     let more = if bucket.more { " and more" } else { "" };
     format!("{}{more} used, {} left{next}", units(limit, used), units(limit, remaining))
 }

@@ -1,14 +1,16 @@
 //! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
 
 use super::read;
-use crate::freeze::{names, delivery_lines};
-use crate::intents::IntentStore;
-use crate::output::{Progress, CommandOutput, field};
-use crate::profile::ProfileArg;
 use crate::formatting::utc;
+use crate::freeze::{delivery_lines, names};
+use crate::intents::IntentStore;
+use crate::output::{CommandOutput, Progress, field};
+use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::path::Path;
-use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, RequestParams, ProposalInfo, Proposed, Refused};
+use tally_client::{
+    Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
+};
 use tally_domain::{NodeName, Reason, UnixMillis};
 
 /// The state of a bundle that is no longer time-locked but not yet active.
@@ -88,13 +90,16 @@ fn competing<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a Proposa
 fn competition_line(p: &ProposalInfo, competitor: u64) -> Option<String> {
     match p.state.as_str() {
         "active" => Some(field(
-            "supersedes", format!(
-                "version {competitor}, which was pending: sign its changes again under the next version number; their time lock restarts"
+            "supersedes",
+            format!(
+                "version {competitor}, which was pending: sign its changes again under the next version number; \
+                 their time lock restarts"
             ),
         )),
-        "waiting" | READY => {
-            Some(field("also pending", format!("version {competitor}: the first to become active supersedes the other")))
-        }
+        "waiting" | READY => Some(field(
+            "also pending",
+            format!("version {competitor}: the first to become active supersedes the other"),
+        )),
         _ => None,
     }
 }
@@ -104,7 +109,10 @@ fn missing(blocker: &NotActive) -> String {
     match blocker.votes_needed {
         0 => blocker.reason.clone(),
         needed => {
-            format!("{}: {} of the {needed} votes that it needs; the previous bundle remains active", blocker.reason, blocker.votes)
+            format!(
+                "{}: {} of the {needed} votes that it needs; the previous bundle remains active",
+                blocker.reason, blocker.votes
+            )
         }
     }
 }
@@ -194,7 +202,9 @@ fn headline(p: &ProposalInfo) -> String {
     let version = p.name.version;
     match (p.state.as_str(), p.due) {
         ("active", _) => format!("ACTIVE version {version}"),
-        ("waiting", Some(due)) => format!("TIME-LOCKED version {version} until {}: the change is permissive, and can be vetoed", utc(due)),
+        ("waiting", Some(due)) => {
+            format!("TIME-LOCKED version {version} until {}: the change is permissive, and can be vetoed", utc(due))
+        }
         (READY, _) => format!("READY version {version}, and NOT ACTIVE at any node: too few nodes have voted"),
         (state, _) => format!("{} version {version}", state.to_uppercase()),
     }
@@ -250,7 +260,11 @@ mod tests {
             voted_by: vec![],
             changes: vec![],
         };
-        Proposed { proposal, told: Acknowledgements { acknowledged: vec![node(2)], waiting: vec![node(3)] }, not_active }
+        Proposed {
+            proposal,
+            told: Acknowledgements { acknowledged: vec![node(2)], waiting: vec![node(3)] },
+            not_active,
+        }
     }
 
     #[test]

@@ -2,17 +2,19 @@
 
 use super::diff;
 use crate::enrolment::{Enrolment, Entry};
-use crate::output::{CommandOutput, UsageError, field};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError, field};
 use crate::{bundle, disk};
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use tally_domain::quorum::{BadRosterChange, RosterChange, Tolerance, consents, quorum_without, survives_a_loss, sync_sources};
+use tally_domain::quorum::{
+    BadRosterChange, RosterChange, Tolerance, consents, quorum_without, survives_a_loss, sync_sources,
+};
 use tally_domain::roster::{Roster, RosterNode};
 use tally_domain::{KeyName, NodeName};
-use tally_policy::{Files, BundleVerifyError, node_change, with_nodes_and_voting};
+use tally_policy::{BundleVerifyError, Files, node_change, with_nodes_and_voting};
 
 const ROSTER: &str = "roster.toml";
 const HEADER: &str = "bundle.toml";
@@ -59,8 +61,8 @@ impl Nodes {
         let voting = if let [faulty, restored] = self.voting[..] { Some(Tolerance { faulty, restored }) } else { None };
         let unwritten = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
         let version = old.version().saturating_add(1);
-        let files =
-            edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost).map_err(|e| unwritten(&e))?;
+        let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
+            .map_err(|e| unwritten(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| unwritten(&e))?;
         let (mut lines, diff) = match node_change(&old, &new) {
             Err(BundleVerifyError::Nodes(BadRosterChange::TooFewStay { .. })) if self.rebuild => {
@@ -70,7 +72,9 @@ impl Nodes {
                 (vec![text.to_owned()], Value::Null)
             }
             Err(why) => return Err(unwritten(&why).into()),
-            Ok(change) if change.is_empty() => return Err(unwritten(&"the roster already contains these changes").into()),
+            Ok(change) if change.is_empty() => {
+                return Err(unwritten(&"the roster already contains these changes").into());
+            }
             Ok(_) if self.rebuild => {
                 return Err(unwritten(&"enough nodes stay to replace the others; leave out --rebuild").into());
             }
@@ -85,7 +89,10 @@ impl Nodes {
             lines
                 .push(format!("wrote version {version}. Next: tally policy sign {dir}{previous} --key KEY --out FILE"));
         }
-        Ok(CommandOutput::success(lines.join("\n"), json!({ "written": !self.dry_run, "version": version, "diff": diff })))
+        Ok(CommandOutput::success(
+            lines.join("\n"),
+            json!({ "written": !self.dry_run, "version": version, "diff": diff }),
+        ))
     }
 
     /// The nodes of the next roster.
@@ -94,7 +101,8 @@ impl Nodes {
             let all = || roster.nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
             roster.node(name).ok_or_else(|| UsageError(format!("the roster has no node {name}, only {}", all())))
         };
-        let mut changed = self.cards.iter().map(|path| node_from_enrolment(roster, path)).collect::<Result<Vec<_>, _>>()?;
+        let mut changed =
+            self.cards.iter().map(|path| node_from_enrolment(roster, path)).collect::<Result<Vec<_>, _>>()?;
         for name in &self.drop_old_tls_key {
             let mut node = find_node(name)?.clone();
             let next = node.next_tls_spki_sha256.take();
@@ -104,9 +112,13 @@ impl Nodes {
         }
         self.remove.iter().try_for_each(|name| find_node(name).map(drop))?;
         let mut named = BTreeSet::new();
-        if let Some(duplicate) = changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
+        if let Some(duplicate) =
+            changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
         {
-            return Err(UsageError(format!("{duplicate} is named twice; an enrolment file is enough to replace the node with that name")).into());
+            return Err(UsageError(format!(
+                "{duplicate} is named twice; an enrolment file is enough to replace the node with that name"
+            ))
+            .into());
         }
         Ok(roster.nodes.iter().filter(|node| !named.contains(&node.name)).chain(&changed).cloned().collect())
     }
@@ -115,13 +127,16 @@ impl Nodes {
 /// Checks that every node of a rebuilt cluster will be able to vote. A machine that joined later repeats state sync on
 /// an empty store, and its sync sources may no longer exist.
 fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
-    let cannot_sync = |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
+    let cannot_sync =
+        |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
     let stuck: Vec<_> = roster.nodes.iter().filter(cannot_sync).map(|node| node.name.as_str()).collect();
     if stuck.is_empty() {
         return Ok(());
     }
     Err(format!(
-        "{} would never vote: a machine that joined later needs state sync from the nodes that it joined, and too few of them remain. Set up each such node again with `tally node init` and a new PKCS#11 token in its HSM, and pass its enrolment file too",
+        "{} would never vote: a machine that joined later needs state sync from the nodes that it joined, and too \
+         few of them remain. Set up each such node again with `tally node init` and a new PKCS#11 token in its HSM, \
+         and pass its enrolment file too",
         stuck.join(", ")
     ))
 }
@@ -179,9 +194,14 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (V
     );
     if !change.added.is_empty() {
         let new = listed(&change.added);
-        lines
-            .push(field("caution", format!("operators must get the keys from the operator of {new}, not from this text")));
-        lines.push(field("then", format!("start {new} with this bundle pinned; do not restore any node until state sync has finished")));
+        lines.push(field(
+            "caution",
+            format!("operators must get the keys from the operator of {new}, not from this text"),
+        ));
+        lines.push(field(
+            "then",
+            format!("start {new} with this bundle pinned; do not restore any node until state sync has finished"),
+        ));
     }
     if !survives_a_loss(after) {
         lines.push(field("WARNING", "with so few nodes, one that is lost cannot be replaced; add a node"));

@@ -7,7 +7,7 @@
 mod solver;
 
 use super::{advice, read};
-use crate::output::{Progress, CommandOutput, field};
+use crate::output::{CommandOutput, Progress, field};
 use anyhow::{Context as _, bail};
 use cedar_policy::{Policy, PolicyId, PolicySet};
 use serde_json::{Value, json};
@@ -105,7 +105,8 @@ fn permit_with_forbids(bundle: &Bundle, permit: &Rule) -> anyhow::Result<PolicyS
 /// Returns all forbids, and the permits that need no more approvals than `permit`, except `except`.
 fn no_stricter_rules(bundle: &Bundle, permit: &Rule, except: Option<&Rule>) -> anyhow::Result<PolicySet> {
     let is_no_stricter = |rule: &&Rule| {
-        let permits = except.is_none_or(|except| except.id != rule.id) && requires_no_more(&rule.approvals, &permit.approvals);
+        let permits =
+            except.is_none_or(|except| except.id != rule.id) && requires_no_more(&rule.approvals, &permit.approvals);
         rule.effect == Effect::Forbid || permits
     };
     set(bundle.full_rules().iter().filter(is_no_stricter))
@@ -151,7 +152,9 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Command
     match (old, count("permits more")) {
         (None, _) => {}
         (Some(_), 0) => lines.push("proven: the new rules are no more permissive than the old rules".into()),
-        (Some(_), n) => lines.push(format!("{n} rules permit requests that the old rules deny, or permit only with more approvals")),
+        (Some(_), n) => {
+            lines.push(format!("{n} rules permit requests that the old rules deny, or permit only with more approvals"))
+        }
     }
     if old.is_some() {
         lines.push("List entries, limits, approvers and clients are compared by `tally policy diff`.".into());

@@ -1,8 +1,8 @@
 //! `tally policy show`
 
 use super::{check, diff, read};
-use crate::output::{CommandOutput, field};
 use crate::formatting::utc;
+use crate::output::{CommandOutput, field};
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_policy::{Admins, Header, SignedBundle, span_words};

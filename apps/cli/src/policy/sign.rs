@@ -84,7 +84,8 @@ impl Sign {
         if signed.files()? != *files || signed.header().previous != previous.map(Bundle::digest) {
             let (out, dir) = (out.display(), self.dir.display());
             bail!(
-                "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, or sign the files that it contains"
+                "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, \
+                 or sign the files that it contains"
             );
         }
         Ok(signed)
@@ -115,7 +116,10 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
         let nodes = bundle.roster().nodes.iter().filter(|node| is(supported(&node.name)));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let (old, unknown) = (named(&|supported| supported.is_some_and(|supported| supported < needed)), named(&|supported| supported.is_none()));
+    let (old, unknown) = (
+        named(&|supported| supported.is_some_and(|supported| supported < needed)),
+        named(&|supported| supported.is_none()),
+    );
     anyhow::ensure!(
         old.is_empty(),
         "nothing was signed: {old} cannot read console.toml and bundle edition {needed}; update them first"
@@ -135,7 +139,10 @@ fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path
     if signed.signers(admins).is_err() {
         let names: Vec<_> = admins.names().into_iter().collect();
         let (path, key, names) = (path.display(), key.verifying_key(), names.join(", "));
-        return Err(UsageError(format!("{path} holds the private key for {key}, which belongs to none of the admins: {names}")).into());
+        return Err(UsageError(format!(
+            "{path} holds the private key for {key}, which belongs to none of the admins: {names}"
+        ))
+        .into());
     }
     Ok(())
 }
@@ -153,7 +160,11 @@ fn write(out: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn render(signed: &SignedBundle, admins: &Admins, changes: Option<(Vec<String>, Value)>) -> anyhow::Result<CommandOutput> {
+fn render(
+    signed: &SignedBundle,
+    admins: &Admins,
+    changes: Option<(Vec<String>, Value)>,
+) -> anyhow::Result<CommandOutput> {
     let (header, digest) = (signed.header(), signed.digest().to_string());
     let names: Vec<_> = signed.signers(admins)?.into_iter().collect();
     let needed = admins.needed();
@@ -167,9 +178,7 @@ fn render(signed: &SignedBundle, admins: &Admins, changes: Option<(Vec<String>, 
         (_, missing) => field("signed by", format!("{}; {missing} more needed", names.join(", "))),
     });
     let (change_lines, change_json) = changes.unzip();
-    lines.extend(
-        change_lines.unwrap_or_else(|| vec!["the first bundle: pin its digest at each node".into()]),
-    );
+    lines.extend(change_lines.unwrap_or_else(|| vec!["the first bundle: pin its digest at each node".into()]));
     let json = json!({
         "bundle": show::header_json(header, &digest), "signed_by": names, "missing": missing, "diff": change_json,
     });

@@ -3,13 +3,13 @@
 use super::evaluation::{self, UsageTime, charge, charge_json};
 use super::read;
 use crate::bundle;
+use crate::formatting::utc;
 use crate::input;
-use crate::output::{Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Progress, UsageError, field};
 use crate::profile::ProfileArg;
+use crate::risk_provider::RiskProviderArgs;
 use crate::sign::Content;
 use crate::sign::wallet::WalletOptions;
-use crate::risk_provider::RiskProviderArgs;
-use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_client::{Client, Exit, ReplayedChange, SignedIntent};
@@ -18,7 +18,8 @@ use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
 /// A note that the limit figures reflect only one node's view.
-const LIMITS_NOTE: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their votes decide. A simulation reserves no budget.";
+const LIMITS_NOTE: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their \
+     votes decide. A simulation reserves no budget.";
 
 /// `tally policy simulate`
 #[derive(Debug, clap::Args)]
@@ -85,7 +86,8 @@ fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// `tally policy replay DRAFT --since 30d`
 pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::Result<CommandOutput> {
-    let span = parse_duration(since).ok_or_else(|| UsageError("--since must be a duration such as 24h or 30d".into()))?;
+    let span =
+        parse_duration(since).ok_or_else(|| UsageError("--since must be a duration such as 24h or 30d".into()))?;
     let since = read::now().minus(u64::from(span) * 1_000);
     let client = profile.client()?;
     let mut changes = Vec::new();

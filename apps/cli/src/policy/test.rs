@@ -27,7 +27,11 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let reports: Vec<_> = cases.iter().map(|case| case.run(&bundle)).collect();
     let failed = reports.iter().filter(|report| report.mismatch.is_some()).count();
     // Varying thresholds needs passing cases. A failing case would flag every change, and an empty suite none.
-    let missed = if failed == 0 && !cases.is_empty() { untested_thresholds(&files, &cases).map_err(with_dir)? } else { Vec::new() };
+    let missed = if failed == 0 && !cases.is_empty() {
+        untested_thresholds(&files, &cases).map_err(with_dir)?
+    } else {
+        Vec::new()
+    };
     let mut lines: Vec<_> = reports.iter().map(line).collect();
     lines.extend(missed.iter().map(|t| field("not covered", describe(t))));
     lines.push(match (failed, reports.len(), missed.len()) {

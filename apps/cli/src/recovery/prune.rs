@@ -44,7 +44,11 @@ impl Prune {
             let listed = backup_dir.list()?;
             let has_own =
                 listed.keys().filter_map(|file| backup_dir.read(file).ok()).any(|backup| backup.label.node == *node);
-            ensure!(has_own, "{} has no backup of {node}: pass that node's backup directory", backup_dir.dir().display());
+            ensure!(
+                has_own,
+                "{} has no backup of {node}: pass that node's backup directory",
+                backup_dir.dir().display()
+            );
             let (hsm_backups, has_key) = (
                 HsmBackups::read(&backup_dir, &backups)?,
                 backups.recovery_key.is_some_and(|id| backup_dir.recovery_key(id).is_ok()),
@@ -70,7 +74,8 @@ impl Prune {
                 };
                 ensure!(
                     replaced && has_key,
-                    "the directory of {path} lacks the backup that replaces it: bring this copy up to date; nothing was destroyed"
+                    "the directory of {path} lacks the backup that replaces it: bring this copy up to date; nothing \
+                     was destroyed"
                 );
                 lines.push(field(if self.yes { "destroyed" } else { "would destroy" }, format!("{path}: {}", old.why)));
                 to_destroy.push((backup_dir.clone(), &old.file, path));
@@ -106,8 +111,9 @@ async fn is_replaced(
         return Ok(false);
     };
     let start = format!("{}.{}.", Kind::Certificate.as_str(), old.file_name().split('.').nth(1).unwrap_or_default());
-    let mut certified =
-        files.filter(|file| file.starts_with(&start)).filter_map(|file| share::record(&backup_dir.read(file).ok()?).ok());
+    let mut certified = files
+        .filter(|file| file.starts_with(&start))
+        .filter_map(|file| share::record(&backup_dir.read(file).ok()?).ok());
     let has_current = certified.any(|record| {
         let file = share::label(Kind::Share, &record, &reported.node).file_name(recovery_key);
         record.name == key.name

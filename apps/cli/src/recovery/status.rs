@@ -34,15 +34,22 @@ pub async fn run(client: &Client) -> CommandOutput {
         })
         .unzip();
     text.extend(
-        silent.iter().map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
+        silent
+            .iter()
+            .map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
     );
     if reports().any(|backups| backups.old_count > 0) {
         text.push(
-            "Any t old backups of one epoch can still reconstruct the key. At each node: tally recovery prune BACKUP_DIR --node NODE"
+            "Any t old backups of one epoch can still reconstruct the key. At each node: tally recovery prune \
+             BACKUP_DIR --node NODE"
                 .into(),
         );
     }
-    CommandOutput::with_exit(exit, text.join("\n"), json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": silent }))
+    CommandOutput::with_exit(
+        exit,
+        text.join("\n"),
+        json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": silent }),
+    )
 }
 
 fn is_healthy(b: &BackupsInfo) -> bool {
@@ -64,7 +71,10 @@ fn block(b: &BackupsInfo) -> String {
     lines.extend(b.same_key_peers.iter().map(|peer| {
         field(
             "SAME KEY",
-            format!("as {peer}: one group of custodians can decrypt both shares; give each node its own recovery key, then refresh the shares"),
+            format!(
+                "as {peer}: one group of custodians can decrypt both shares; give each node its own recovery \
+                 key, then refresh the shares"
+            ),
         )
     }));
     lines.extend(b.faults.iter().map(|fault| field("FAULT", fault)));

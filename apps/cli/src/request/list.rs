@@ -1,9 +1,9 @@
 //! `tally request list`: the newest requests, or those that a filter finds.
 
 use super::{line, to_json_with};
-use crate::output::{Printer, CommandOutput, UsageError};
-use crate::policy::now;
 use crate::formatting::utc;
+use crate::output::{CommandOutput, Printer, UsageError};
+use crate::policy::now;
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
 use tally_domain::UnixMillis;
@@ -54,7 +54,9 @@ pub struct List {
 pub fn since(text: &str) -> Result<UnixMillis, UsageError> {
     let ago = parse_duration(text).map(|seconds| now().minus(u64::from(seconds) * 1_000));
     let invalid = || {
-        UsageError("expected a duration such as 30d, or a UTC date or time such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
+        UsageError(
+            "expected a duration such as 30d, or a UTC date or time such as 2026-12-01 or 2026-12-01T08:00:00Z".into(),
+        )
     };
     ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(invalid)
 }
@@ -160,7 +162,7 @@ fn detail_line(request: &RequestInfo, details: Option<&RequestDetails>) -> Strin
         }));
         parts.extend((details.payment_count > 1).then(|| format!("and {} more", details.payment_count - 1)));
         parts.extend(match details.state.as_str() {
-            "signed" if details.payment_count > 0 => Some("not known to be sent".into()),
+            "signed" if details.payment_count > 0 => Some("not reported as sent".into()),
             state @ ("sent" | "final" | "unpaid") => Some(format!("{state}, as reported by a client")),
             "rejected" if !details.reason.is_empty() => Some(format!("because {:?}", details.reason)),
             _ => None,

@@ -1,7 +1,7 @@
 //! `tally request watch`: selects the node to watch, and resumes after it has been unreachable.
 
 use super::{line, to_json};
-use crate::output::{Printer, CommandOutput, UsageError};
+use crate::output::{CommandOutput, Printer, UsageError};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::ops::ControlFlow;
@@ -99,14 +99,16 @@ pub async fn find_node(client: &Client, cursor: &str, outage: &mut OutageNotice)
 
 fn match_cursor(cursor: &str, responses: &[NodeResponse]) -> CursorMatch {
     let named = cursor.rsplit_once('/').map(|(name, _)| name);
-    let is_match = |response: &NodeResponse| response.1.as_ref().is_ok_and(|node| named.is_none_or(|name| name == node));
+    let is_match =
+        |response: &NodeResponse| response.1.as_ref().is_ok_and(|node| named.is_none_or(|name| name == node));
     if !cursor.is_empty() && named.is_none() {
         return CursorMatch::None("a cursor is a node's name, / and a number, such as node-1/0".into());
     }
     if let Some(index) = responses.iter().position(is_match) {
         return CursorMatch::At(index);
     }
-    let down: Vec<_> = responses.iter().filter_map(|(_, response)| Some(response.as_ref().err()?.to_string())).collect();
+    let down: Vec<_> =
+        responses.iter().filter_map(|(_, response)| Some(response.as_ref().err()?.to_string())).collect();
     let names: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_deref().ok()).collect();
     match named {
         _ if !down.is_empty() && names.is_empty() => CursorMatch::Wait(down.join("; ")),
@@ -141,14 +143,21 @@ mod tests {
     fn watch_uses_the_node_in_the_cursor_regardless_of_profile_order() {
         assert_eq!(match_cursor("node-2/0", &[down("node-1"), up("node-2")]), CursorMatch::At(1));
         assert_eq!(match_cursor("node-2/17", &[up("node-1"), up("node-2")]), CursorMatch::At(1));
-        assert_eq!(match_cursor("", &[down("node-1"), up("node-2"), up("node-3")]), CursorMatch::At(1), "the first that answers");
+        assert_eq!(
+            match_cursor("", &[down("node-1"), up("node-2"), up("node-3")]),
+            CursorMatch::At(1),
+            "the first that answers"
+        );
     }
 
     #[test]
     fn watch_names_the_unreachable_node_it_waits_for_and_rejects_an_unknown_node() {
         let describe = |cursor, responses: &[NodeResponse]| format!("{:?}", match_cursor(cursor, responses));
         let should_wait = describe("node-1/0", &[down("node-1"), up("node-2")]);
-        assert!(should_wait.starts_with("Wait") && should_wait.contains("https://node-1 cannot be reached"), "{should_wait}");
+        assert!(
+            should_wait.starts_with("Wait") && should_wait.contains("https://node-1 cannot be reached"),
+            "{should_wait}"
+        );
         assert!(describe("", &[down("node-1")]).starts_with("Wait(\"https://node-1 cannot be reached"));
         let nowhere = describe("node-9/0", &[up("node-1"), up("node-2")]);
         assert!(nowhere.starts_with("None") && nowhere.contains("are node-1, node-2;"), "{nowhere}");

@@ -1,10 +1,10 @@
 //! `tally client init|card`
 
 use super::Address;
-use crate::enrolment::{Enrolment, Entry};
 use crate::cert::holder::{PROFILE, ProfileToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};
+use crate::enrolment::{Enrolment, Entry};
 use crate::keyfile::{self, Scheme};
 use crate::output::{CommandOutput, UsageError};
 use std::path::{Path, PathBuf};
@@ -89,7 +89,8 @@ pub fn profile([tenant, id, cluster]: [&str; 3], addresses: &[impl std::fmt::Dis
 
 fn write_enrolment(dir: &Path) -> anyhow::Result<CommandOutput> {
     let profile: ProfileToml = read_settings(&dir.join(PROFILE))?;
-    let missing = || UsageError("an enrolment file needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
+    let missing =
+        || UsageError("an enrolment file needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
     let client = RosterClient {
         id: profile.client,
         tenant: profile.tenant,

@@ -1,10 +1,10 @@
 //! `tally node init|card|pin`
 
 use super::Address;
-use crate::enrolment::{Enrolment, Entry};
 use crate::cert::holder::{CONFIG, NodeToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};
+use crate::enrolment::{Enrolment, Entry};
 use crate::output::CommandOutput;
 use crate::programs;
 use anyhow::{Context as _, bail};

@@ -1,9 +1,9 @@
 //! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later ones (S-2.4).
 
+use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
-use crate::cert::holder::{ENROLMENT_FILE, CONFIG, NodeToml, read_settings};
-use crate::output::{CommandOutput, UsageError};
 use crate::formatting::shell_quote;
+use crate::output::{CommandOutput, UsageError};
 use crate::{disk, input, policy};
 use anyhow::Context as _;
 use serde_json::json;
@@ -31,20 +31,26 @@ impl Pin {
         let (file, bundle_path) = (self.dir.join(CONFIG), self.bundle.display());
         let config: NodeToml = read_settings(&file)?;
         let signed = policy::load(&self.bundle)?.signed;
-        let signed =
-            signed.ok_or_else(|| UsageError(format!("{bundle_path} is a directory; pass the signed bundle written by `tally policy sign`")))?;
-        let bundle =
-            signed.verify(Trust::Pinned(self.digest), policy::now()).with_context(|| format!("cannot pin {bundle_path}"))?;
+        let signed = signed.ok_or_else(|| {
+            UsageError(format!("{bundle_path} is a directory; pass the signed bundle written by `tally policy sign`"))
+        })?;
+        let bundle = signed
+            .verify(Trust::Pinned(self.digest), policy::now())
+            .with_context(|| format!("cannot pin {bundle_path}"))?;
         if !lists_node(bundle.roster(), &Enrolment::read(&self.dir.join(ENROLMENT_FILE))?) {
-            let message =
-                format!("{bundle_path} does not list {} as in its enrolment file: the cluster, role, address and both keys must match", config.name);
+            let message = format!(
+                "{bundle_path} does not list {} as in its enrolment file: the cluster, role, address and both keys \
+                 must match",
+                config.name
+            );
             return Err(UsageError(message).into());
         }
         let pinned = format!("sha256:{}", self.digest);
         match config.policy {
             Some(policy) if policy.get("pinned").and_then(toml::Value::as_str) == Some(&pinned) => {}
             Some(_) => {
-                let advice = "a node that has run must keep its first bundle; if this node has never run, remove the [policy] section";
+                let advice = "a node that has run must keep its first bundle; if this node has never run, remove the \
+                     [policy] section";
                 return Err(UsageError(format!("{} pins another bundle: {advice}", file.display())).into());
             }
             None => {

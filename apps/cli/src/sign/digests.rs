@@ -42,7 +42,9 @@ fn parse_list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
     match digests.len() {
         0 => Err("the file has no digests".into()),
         1..=SIGNATURES_MAX => Ok(digests),
-        count => Err(format!("the file has {count} digests, but only {SIGNATURES_MAX} fit into one request; split the file")),
+        count => {
+            Err(format!("the file has {count} digests, but only {SIGNATURES_MAX} fit into one request; split the file"))
+        }
     }
 }
 

@@ -97,13 +97,16 @@ fn parse_psbt_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
     let other = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
     let (at, encoding) = match starts.as_slice() {
         [one] => *one,
-        [] if other("chnidp") => return Err("the letter case of this Base64 text was changed; export the PSBT again".into()),
+        [] if other("chnidp") => {
+            return Err("the letter case of this Base64 text was changed; export the PSBT again".into());
+        }
         [] if other("01000000") || other("02000000") => {
             return Err("this is a raw transaction, which does not include its input amounts; export a PSBT".into());
         }
         [] => {
             return Err(
-                "the file contains no PSBT: a PSBT begins with `psbt`, as Base64 with cHNidP, as hex with 70736274ff".into(),
+                "the file contains no PSBT: a PSBT begins with `psbt`, as Base64 with cHNidP, as hex with 70736274ff"
+                    .into(),
             );
         }
         _ => return Err("the file contains several PSBTs; sign one at a time".into()),
@@ -120,8 +123,8 @@ fn parse_solana(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     if file.starts_with(MAGIC) || file.starts_with(b"cHNidP") {
         return Err("this is a Bitcoin PSBT; pass it with --psbt".into());
     }
-    let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 or hex, of at most \
-                1,232 bytes, with nothing after it";
+    let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 \
+         or hex, of at most 1,232 bytes, with nothing after it";
     let words = words(&file).map_err(|why| format!("{not_found} ({why})"))?;
     // A title has few words.
     let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());

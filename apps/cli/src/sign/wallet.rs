@@ -131,7 +131,10 @@ impl WalletOptions {
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
         Some(age) if age > BLOCKHASH_LIFETIME => {
-            format!("ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; rebuild the transaction", age.as_secs() / 60)
+            format!(
+                "ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; rebuild the transaction",
+                age.as_secs() / 60
+            )
         }
         _ => "submit the transaction immediately: its blockhash expires 60 to 90 seconds after it was fetched".into(),
     }

@@ -5,7 +5,6 @@
 //! message, rejected lines are written first. Anything missing after a crash therefore comes after the output's last
 //! line, and is sent again.
 
-mod result_files;
 mod cells;
 mod columns;
 mod domain;
@@ -13,19 +12,20 @@ mod layout;
 mod lines;
 mod names;
 mod object;
+mod result_files;
 mod rows;
 mod survey;
 
-use crate::output::{Progress, CommandOutput, UsageError, field};
+use crate::output::{CommandOutput, Progress, UsageError, field};
 use crate::profile::ProfileArg;
-use result_files::{csv_cell, open_for_resume};
 use anyhow::Context as _;
 use cells::PanCell;
 use columns::ColumnOptions;
 use domain::DomainCheck;
 use lines::{Line, Lines};
 use names::Role;
-use rows::{LineError, Card, ParsedLine};
+use result_files::{csv_cell, open_for_resume};
+use rows::{Card, LineError, ParsedLine};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -137,7 +137,8 @@ impl Import {
         let mut stream = client.tokenize_many(&intent).await?;
         let (progress, read) = Progress::counted(&format!("importing from line {}", from + 1), file.metadata()?.len());
         let mut counts = Counts::default();
-        let outcome = stream_file(&mut stream, (file, survey, from, &read), (&mut out, &mut rejects), &mut counts).await;
+        let outcome =
+            stream_file(&mut stream, (file, survey, from, &read), (&mut out, &mut rejects), &mut counts).await;
         drop(progress);
         if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<UsageError>())
             && let Some(UsageError(why)) = error
@@ -319,7 +320,11 @@ fn reject_entry(reason: Reason, why: &str) -> String {
 }
 
 /// Splits a message's results into the text for the output file and for the rejects file.
-fn to_output_and_rejects(message: PendingMessage, results: Vec<Row<GivenToken>>, counts: &mut Counts) -> (String, String) {
+fn to_output_and_rejects(
+    message: PendingMessage,
+    results: Vec<Row<GivenToken>>,
+    counts: &mut Counts,
+) -> (String, String) {
     let mut good = String::new();
     let mut bad: Vec<(u64, String)> =
         message.bad.into_iter().map(|(line, why)| (line, reject_entry(why.reason(), &why.to_string()))).collect();

@@ -3,10 +3,10 @@
 use super::{show, text};
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Printer, CommandOutput, UsageError};
+use crate::output::{CommandOutput, Printer, UsageError};
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
-use tally_client::{Client, RequestParams, BoundPlaintext};
+use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KekNumber, KeyName, RequestId, SecretBytes};
 
 /// What all four have.
@@ -108,7 +108,9 @@ impl Generate {
         if let Some(path) = &plaintext_out {
             text::check_plaintext_path(path, printer)?;
             if text::is_stdout(path) && out.as_deref().is_none_or(text::is_stdout) {
-                return Err(UsageError("with the key on standard output, the wrapped key needs --out FILE".into()).into());
+                return Err(
+                    UsageError("with the key on standard output, the wrapped key needs --out FILE".into()).into()
+                );
             }
         }
         text::check_new(out.as_deref())?;
@@ -116,7 +118,8 @@ impl Generate {
             return Err(UsageError("the key and the wrapped key must be written to different files".into()).into());
         }
         let with_plaintext = plaintext_out.is_some();
-        let params = RequestParams::generate_data_key(common.name.clone(), common.context()?, bytes, with_plaintext).note(&common.note);
+        let params = RequestParams::generate_data_key(common.name.clone(), common.context()?, bytes, with_plaintext)
+            .note(&common.note);
         let prepared = store.prepare(client, params, common.request_id)?;
         let key = store.finish(&prepared, client.generate_data_key(&prepared.intent).await)?;
         // Write the wrapped key first, because the plaintext key is useless without it.
@@ -139,7 +142,8 @@ impl Seal {
             None => client.draw_request_id()?,
         };
         let plain = BoundPlaintext::new(client.profile(), id, plaintext)?;
-        let params = RequestParams::wrap(common.name.clone(), common.context()?, &plain).note(&common.note).request_id(id);
+        let params =
+            RequestParams::wrap(common.name.clone(), common.context()?, &plain).note(&common.note).request_id(id);
         let prepared = store.prepare(client, params, common.request_id)?;
         let wrapped = store.finish(&prepared, client.wrap(&prepared.intent, &plain).await)?;
         write_if_file(out.as_deref(), &wrapped.blob)?;

@@ -1,10 +1,10 @@
 //! `tally wrap create|rotate|disable|enable|destroy|cancel`
 
 use super::show;
+use crate::formatting::utc;
 use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{Progress, CommandOutput, UsageError};
-use crate::formatting::utc;
+use crate::output::{CommandOutput, Progress, UsageError};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_client::{Client, KekVersionInfo, RequestParams};
 use tally_domain::time::parse_duration;

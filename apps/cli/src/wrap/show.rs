@@ -1,8 +1,8 @@
 //! Formats KEKs and the results of their operations, as text and as JSON.
 
 use super::text;
-use crate::output::{CommandOutput, field};
 use crate::formatting::utc;
+use crate::output::{CommandOutput, field};
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SignedIntent, Unwrapped, Wrapped, WrappedBy};

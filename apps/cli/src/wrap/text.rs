@@ -45,7 +45,10 @@ pub fn write_blob(path: &Path, blob: &[u8]) -> anyhow::Result<()> {
 pub fn check_new(path: Option<&Path>) -> Result<(), UsageError> {
     let Some(path) = path.filter(|path| !is_stdout(path)) else { return Ok(()) };
     if path.exists() {
-        return Err(UsageError(format!("{} already exists; wrapped data must be written to a new file", path.display())));
+        return Err(UsageError(format!(
+            "{} already exists; wrapped data must be written to a new file",
+            path.display()
+        )));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if dir.is_dir() { Ok(()) } else { Err(UsageError(format!("there is not a directory {}", dir.display()))) }

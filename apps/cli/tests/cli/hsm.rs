@@ -44,7 +44,9 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
     let unusable = world("false");
     let result = doctor(&unusable, &[]);
     assert!(
-        result.code == 1 && result.stdout.contains("cannot use this HSM") && result.stdout.contains("name = \"ACME vault\"")
+        result.code == 1
+            && result.stdout.contains("cannot use this HSM")
+            && result.stdout.contains("name = \"ACME vault\"")
     );
     let result = doctor(&unusable, &["--json"]);
     assert_eq!((result.code, &result.json()["findings"][1]["verdict"]), (1, &"crashed".into()));

@@ -161,17 +161,29 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     assert!(world.tally(&["policy", "show", "2.bundle"]).stdout.contains("not checked"));
     replace(&world, "p/bundle.toml", "version = 2", "version = 40");
     let gap = sign(&["--previous", "2.bundle", "--dry-run"]);
-    assert!(gap.code == 1 && gap.stderr.contains("version 40 does not follow the active bundle: the next version must be 2 + 1"), "{}", gap.stderr);
+    assert!(
+        gap.code == 1
+            && gap.stderr.contains("version 40 does not follow the active bundle: the next version must be 2 + 1"),
+        "{}",
+        gap.stderr
+    );
     let long = sign(&["--days", "31", "--dry-run"]);
     assert!(
-        long.code == 1 && long.stderr.contains("valid for 31 days; the validity period must be greater than zero and at most 30 days"),
+        long.code == 1
+            && long
+                .stderr
+                .contains("valid for 31 days; the validity period must be greater than zero and at most 30 days"),
         "{}",
         long.stderr
     );
     let torn = std::fs::read(world.path("2.bundle")).unwrap();
     std::fs::write(world.path("torn.bundle"), &torn[..torn.len() - 1]).unwrap();
     let output = world.tally(&["policy", "show", "torn.bundle"]);
-    assert!(output.code == 1 && output.stderr.contains("torn.bundle: this is not a signed bundle"), "{}", output.stderr);
+    assert!(
+        output.code == 1 && output.stderr.contains("torn.bundle: this is not a signed bundle"),
+        "{}",
+        output.stderr
+    );
 }
 
 #[test]
@@ -223,7 +235,8 @@ fn next_signer_is_shown_who_gains_and_loses_which_rights() {
 fn cross_tenant_permit_causes_a_warning_unless_declared() {
     let world = TestEnv::new(Stub::Exits);
     example(&world);
-    let cross_tenant_warnings = |world: &TestEnv| warnings(world, "p").into_iter().filter(|w| w.contains("several tenants")).count();
+    let cross_tenant_warnings =
+        |world: &TestEnv| warnings(world, "p").into_iter().filter(|w| w.contains("several tenants")).count();
     replace(&world, "p/policy.cedar", "when { context.freeze.scope == \"key\" };", ";");
     assert_eq!(cross_tenant_warnings(&world), 0, "all clients are of one tenant");
     replace(&world, "p/roster.toml", "id = \"operator\"\ntenant = \"acme\"", "id = \"operator\"\ntenant = \"other\"");

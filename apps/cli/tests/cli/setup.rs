@@ -6,12 +6,13 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 
-const NODE: &str = "node init node-1 --cluster prod --name node-1 --address Node-1.example:7101 --module m.so --token t \
-                    --serial 1 --pin-file pin --tallyd tallyd";
+const NODE: &str = "node init node-1 --cluster prod --name node-1 --address Node-1.example:7101 --module m.so \
+     --token t --serial 1 --pin-file pin --tallyd tallyd";
 const CLIENT: &str = "client init ops --cluster prod --tenant acme --id ops --endpoint https://[::1]:7101/";
 const SIGN: &str = "cert sign node-1/node.csr --authority ca";
 const ENROL: &str = "policy enrol p node-1/card.toml ops/card.toml --group operators --admin alice=alice.key.pub";
-const SETUP_COMMANDS: [&str; 4] = ["cert authority ca --cluster prod --days 200", NODE, CLIENT, "keyfile new alice.key"];
+const SETUP_COMMANDS: [&str; 4] =
+    ["cert authority ca --cluster prod --days 200", NODE, CLIENT, "keyfile new alice.key"];
 
 impl TestEnv {
     fn set_up() -> Self {
@@ -94,7 +95,10 @@ fn a_certificate_that_nodes_would_refuse_is_not_installed() {
     }
     world.assert_usage_error("cert install node-1 node-1/node.csr", "no X.509 certificate");
     world.assert_usage_error("cert sign good.pem --authority ca --client ops --out e", "certificate request");
-    world.assert_usage_error(&format!("{SIGN} --node node-1 --host node-1.example:7101 --out e"), "without scheme and port");
+    world.assert_usage_error(
+        &format!("{SIGN} --node node-1 --host node-1.example:7101 --out e"),
+        "without scheme and port",
+    );
     assert_eq!(world.text("node-1/node.pem"), world.text("good.pem"));
 }
 

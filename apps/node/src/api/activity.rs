@@ -2,7 +2,7 @@
 
 use super::serve::{RunMode, serve, span};
 use super::service::service;
-use super::{client, refused, requests, check_same_tenant};
+use super::{check_same_tenant, client, refused, requests};
 use crate::activity::{self, Indexed};
 use crate::node::{Node, now};
 use crate::request::auditors::is_auditor;

@@ -3,10 +3,10 @@
 
 use super::serve::{RunMode, serve, span};
 use super::service::service;
-use super::{client, check_same_tenant};
+use super::{check_same_tenant, client};
 use crate::approval;
-use crate::pipeline::Call;
 use crate::node::Node;
+use crate::pipeline::Call;
 use crate::sign::approved;
 use crate::wire;
 use crate::wire::reply::status;

@@ -5,7 +5,7 @@ use super::{client, events, refused};
 use crate::log::checkpoint;
 use crate::net::caller::Caller;
 use crate::node::Node;
-use crate::request::auditors::{is_auditor, check_still_auditor};
+use crate::request::auditors::{check_still_auditor, is_auditor};
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::Reason;

@@ -34,7 +34,8 @@ pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
 
 /// The checks of peers' messages that were interrupted since each key last got new shares.
 pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Vec<v1::InterruptedCheck> {
-    let checks = sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.sees_key(node, &check.key));
+    let checks =
+        sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.sees_key(node, &check.key));
     let out = checks.map(|check| v1::InterruptedCheck {
         key: check.key.to_string(),
         node: check.peer.to_string(),

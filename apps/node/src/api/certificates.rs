@@ -28,7 +28,9 @@ pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd>
 
 fn peers(node: &Node) -> Vec<(String, UnixMillis)> {
     let bundle = node.bundle();
-    node.connections.certificates.earliest_expiries(|caller| Some(caller.node_ignoring_expiry(bundle.roster())?.name.to_string()))
+    node.connections
+        .certificates
+        .earliest_expiries(|caller| Some(caller.node_ignoring_expiry(bundle.roster())?.name.to_string()))
 }
 
 fn clients(node: &Node) -> Vec<(RosterClient, UnixMillis)> {

@@ -4,17 +4,17 @@ use super::serve::{RunMode, retrying, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{
-    FROZEN, certificates, client, is_frozen, load, refused, requests, check_same_tenant, signatures, bans, watch,
+    FROZEN, bans, certificates, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch,
 };
 use crate::approval;
 use crate::approval::cancel;
 use crate::backup;
 use crate::key;
-use crate::pipeline::Call;
 use crate::net::caller::Caller;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
 use crate::peers::shares::key_signers;
+use crate::pipeline::Call;
 use crate::wire;
 use crate::wire::reply::status;
 use prost::Message as _;
@@ -263,7 +263,8 @@ impl ClientApi {
         request: Request<v1::GetBackupsRequest>,
     ) -> Result<Response<v1::GetBackupsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let is_visible = |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
+        let is_visible =
+            |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
         let mut backups = backup::status::report(&self.0, is_visible);
         // Fault messages contain file names, which would reveal other tenants' key names.
         if !visibility.sees_all() && !backups.faults.is_empty() {
@@ -363,7 +364,14 @@ fn add_network(node: &Node, key: &mut v1::Key) {
 fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::node::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
     let unknown = || {
-        status(&node.state_sync.check_finished().and(node.check_signer()).err().unwrap_or_else(|| Reason::KeyNotFound.into()))
+        status(
+            &node
+                .state_sync
+                .check_finished()
+                .and(node.check_signer())
+                .err()
+                .unwrap_or_else(|| Reason::KeyNotFound.into()),
+        )
     };
     node.keys.get(&name).filter(|held| visibility.owned_by(Some(&held.record.tenant))).ok_or_else(unknown)
 }

@@ -52,5 +52,10 @@ fn put(node: &Node, client: &RosterClient, request: &v1::PutContentRequest) -> R
         return Ok(content_ref.size());
     }
     check_edition(node.bundle().edition())?;
-    node.contents.put(id, &client.id, &UploadChunk { content: content_ref, offset: request.offset, bytes: &request.piece }, Instant::now())
+    node.contents.put(
+        id,
+        &client.id,
+        &UploadChunk { content: content_ref, offset: request.offset, bytes: &request.piece },
+        Instant::now(),
+    )
 }

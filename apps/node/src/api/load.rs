@@ -61,7 +61,8 @@ pub fn reload(last: ReloadOutcome, visibility: &Visibility) -> v1::Reload {
 }
 
 /// Replaces a text about the node's machine for clients that must not see it.
-const REDACTED_FAULT: &str = "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
+const REDACTED_FAULT: &str =
+    "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
 
 /// The status of the node's HSM. Every client may see its health and latency. Only auditors and a sole tenant see its
 /// identity, its location on the machine and its PIN state.

@@ -204,7 +204,10 @@ impl PeerApi {
     // knows whether it was restored.
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
         let (from, node) = (unfenced_peer(&self.0, &request)?, self.0.clone());
-        await_response(tokio::task::spawn_blocking(move || peers::state_sync::serve_page(&node, &from, request.get_ref()))).await
+        await_response(tokio::task::spawn_blocking(move || {
+            peers::state_sync::serve_page(&node, &from, request.get_ref())
+        }))
+        .await
     }
 
     async fn propose_unfreeze(
@@ -252,8 +255,10 @@ impl PeerApi {
     ) -> Result<Response<v1::AnnounceEpochResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::spawn(async move { key::shares::member::on_certificate(&node, request.into_inner()).await }))
-            .await
+        await_response(tokio::spawn(
+            async move { key::shares::member::on_certificate(&node, request.into_inner()).await },
+        ))
+        .await
     }
 
     async fn fetch_key_ids(
@@ -262,7 +267,8 @@ impl PeerApi {
     ) -> Result<Response<v1::FetchKeyIdsResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::task::spawn_blocking(move || key::shares::request_ids::page(&node, request.get_ref()))).await
+        await_response(tokio::task::spawn_blocking(move || key::shares::request_ids::page(&node, request.get_ref())))
+            .await
     }
 
     async fn propose_key_end(
@@ -318,8 +324,10 @@ impl PeerApi {
     ) -> Result<Response<v1::TellBundleResponse>, Status> {
         let from = unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::spawn(async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await }))
-            .await
+        await_response(tokio::spawn(
+            async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await },
+        ))
+        .await
     }
 
     async fn fetch_bundle(

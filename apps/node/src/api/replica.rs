@@ -5,7 +5,7 @@ use super::service::service;
 use crate::approval::cancel;
 use crate::disk::write;
 use crate::net::caller;
-use crate::net::owner::{BATCHES_PER_CALL_MAX, BATCH_BYTES_MAX, BATCHES_CONTEXT, response_context};
+use crate::net::owner::{BATCH_BYTES_MAX, BATCHES_CONTEXT, BATCHES_PER_CALL_MAX, response_context};
 use crate::node::last_signed::SigningRole;
 use crate::node::replicas::Replication;
 use crate::node::{Node, now};
@@ -57,9 +57,15 @@ impl ReplicaApi {
         let batch = batch.filter(is_compatible).ok_or_else(|| refused(Reason::Malformed))?;
         // Run in a separate task, so that each request stays locked until its write batch is committed, even if the
         // follower disconnects.
-        let committed =
-            tokio::spawn(async move { join_all(batch.batches.into_iter().map(|write_batch| commit(&node, write_batch))).await });
-        let committed = committed.await.map_err(|_| refused(Reason::Bug))?.iter().map(|committed| committed.is_some().into()).collect();
+        let committed = tokio::spawn(async move {
+            join_all(batch.batches.into_iter().map(|write_batch| commit(&node, write_batch))).await
+        });
+        let committed = committed
+            .await
+            .map_err(|_| refused(Reason::Bug))?
+            .iter()
+            .map(|committed| committed.is_some().into())
+            .collect();
         Ok(Response::new(v1::CommitStepsResponse {
             sealed: key.seal(&context, committed).map_err(|_| refused(Reason::Bug))?,
         }))

@@ -23,7 +23,10 @@ pub const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
 pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
     // Only the tenant's own keys count. A request for another tenant's key is rejected here, like one for an unknown
     // key.
-    let home = node.hsm_keys.get_for_tenant(&row.reserved_id.tenant, &row.reserved_id.key).map(|held| held.record.home.clone());
+    let home = node
+        .hsm_keys
+        .get_for_tenant(&row.reserved_id.tenant, &row.reserved_id.key)
+        .map(|held| held.record.home.clone());
     // All nodes take part in retiring or destroying a key, wherever it is stored.
     let home = home.filter(|_| KeyRetirement::of(row.reserved_id.action).is_none());
     matches!(row.state, RequestState::Completed(_)) || home.is_none_or(|home| home == *node.name())
@@ -95,7 +98,8 @@ pub fn page(
     let fitting = totals.take_while(|total| *total <= PAGE_MAX_BYTES).count();
     let full = fitting < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
     rows.truncate(fitting);
-    let next_page_token = rows.last().filter(|_| full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
+    let next_page_token =
+        rows.last().filter(|_| full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
     let requests = rows.into_iter().filter_map(|row| list_item(node, client, row).transpose());
     Ok(v1::ListRequestsResponse { requests: requests.collect::<Result<_, _>>()?, next_page_token })
 }

@@ -2,9 +2,9 @@
 
 use super::{client, refused};
 use crate::bundle::gossip::retry_on_new_bundle;
-use crate::pipeline::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
+use crate::pipeline::{Call, Reply};
 use crate::wire;
 use crate::wire::reply::status;
 use futures_util::FutureExt as _;

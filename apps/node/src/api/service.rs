@@ -2,9 +2,9 @@
 
 /// Implements a service by the inherent `async fn`s of the same names.
 ///
-/// `#[tonic::async_trait]` would do the same, but it gives every method lifetime bounds of its own. The compiler then cannot
-/// reuse its proof that `Node` and the shared futures are `Send`, and repeats it for each handler, which doubles the time to
-/// compile this crate. Here the proof is made in `boxed`, which has no bounds.
+/// `#[tonic::async_trait]` would do the same, but it gives every method lifetime bounds of its own. The compiler then
+/// cannot reuse its proof that `Node` and the shared futures are `Send`, and repeats it for each handler, which doubles
+/// the time to compile this crate. Here the proof is made in `boxed`, which has no bounds.
 macro_rules! service {
     (
         $service:ident for $api:ty { $($method:ident($request:ty) -> $response:ty;)* }

@@ -6,11 +6,11 @@ use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{FROZEN, client, is_frozen, refused};
 use crate::key;
-use crate::pipeline::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::vaults::LoadedDomain;
+use crate::pipeline::{Call, Reply};
 use crate::vault;
 use crate::vault::call::AttachedCard;
 use crate::vault::stream::CardStream;
@@ -28,7 +28,7 @@ use tally_domain::{Action, KeyName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
 use tally_signer::hsm_sign::check_is_home;
-use tally_tokenization::spec::{Reversibility, Mode};
+use tally_tokenization::spec::{Mode, Reversibility};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -207,7 +207,8 @@ impl TokenApi {
         request: Request<v1::ChangeDomainRequest>,
     ) -> Result<Response<v1::ChangeDomainResponse>, Status> {
         let work = |call, _| vault::domain::change(call);
-        let result = serve(&self.0, request, span!("token", Action::ChangeDomain), RunMode::UntilDeadline, work).await?;
+        let result =
+            serve(&self.0, request, span!("token", Action::ChangeDomain), RunMode::UntilDeadline, work).await?;
         decode_response(result.get_ref())
     }
 
@@ -232,7 +233,9 @@ impl TokenApi {
     }
 
     async fn tokenize(&self, request: Request<v1::TokenizeRequest>) -> Result<Response<v1::TokenizeResponse>, Status> {
-        decode_response(&self.call(request, Action::Tokenize, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message)
+        decode_response(
+            &self.call(request, Action::Tokenize, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message,
+        )
     }
 
     async fn reveal(&self, request: Request<v1::RevealRequest>) -> Result<Response<v1::RevealResponse>, Status> {
@@ -240,7 +243,9 @@ impl TokenApi {
     }
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
-        decode_response(&self.call(request, Action::SearchToken, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message)
+        decode_response(
+            &self.call(request, Action::SearchToken, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message,
+        )
     }
 
     async fn get_token(&self, request: Request<v1::GetTokenRequest>) -> Result<Response<v1::GetTokenResponse>, Status> {
@@ -265,7 +270,12 @@ impl TokenApi {
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        decode_response(&self.call(request, Action::DeleteToken, |r| AttachedCard::new(r.salt, Vec::new(), r.subject)).await?.message)
+        decode_response(
+            &self
+                .call(request, Action::DeleteToken, |r| AttachedCard::new(r.salt, Vec::new(), r.subject))
+                .await?
+                .message,
+        )
     }
 
     async fn batch_tokenize(

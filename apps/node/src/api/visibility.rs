@@ -193,7 +193,9 @@ mod tests {
     #[test]
     fn shared_limit_is_visible_to_auditors_and_to_a_sole_tenant() {
         let (info, bucket) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
-        let shows = |visibility: Visibility| (visibility.sees_limit(&info, owner), visibility.sees_bucket(&info, &bucket, owner));
+        let shows = |visibility: Visibility| {
+            (visibility.sees_limit(&info, owner), visibility.sees_bucket(&info, &bucket, owner))
+        };
         assert_eq!(shows(visibility("evilco", false, false)), (false, false));
         assert_eq!(shows(visibility("acme", false, false)), (false, false));
         assert_eq!(shows(visibility("acme", true, false)), (true, true));

@@ -74,7 +74,8 @@ fn start_index(node: &Node, cursor: &str) -> Result<u64, Refusal> {
     let size = node.store.log_size()?;
     parse_cursor(node.name().as_str(), cursor, size).ok_or_else(|| {
         let detail = format!(
-            "the cursor was not issued by {0}; use the node that it names, or start again without a cursor or with {0}/0",
+            "the cursor was not issued by {0}; use the node that it names, or start again without a cursor or with \
+             {0}/0",
             node.name()
         );
         Refusal::new(Reason::ParameterRange).with("detail", detail)
@@ -186,7 +187,11 @@ mod tests {
         assert_eq!(sent, [(13, id(3)), (14, id(2)), (15, id(1))]);
         for (nth, (at, _)) in sent.iter().enumerate() {
             let rest = mentions.iter().filter(|(entry, _)| entry > at).copied().collect();
-            assert_eq!(last_of_each(rest), sent[nth + 1..], "resuming from a cursor sends exactly the remaining events");
+            assert_eq!(
+                last_of_each(rest),
+                sent[nth + 1..],
+                "resuming from a cursor sends exactly the remaining events"
+            );
         }
     }
 }

@@ -6,9 +6,9 @@ use super::visibility::visibility;
 use super::{FROZEN, is_frozen, refused};
 use crate::kek;
 use crate::key;
-use crate::pipeline::{Call, Reply};
 use crate::node::Node;
 use crate::node::hsm_keys::HsmKeyEntry;
+use crate::pipeline::{Call, Reply};
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
@@ -84,7 +84,8 @@ impl KeyWrapApi {
         request: Request<v1::CreateKekRequest>,
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
         let work = |call: Call, _| async { key::hsm::create(call.verify(Action::CreateKek).await?).await };
-        let (held, rule) = serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
+        let (held, rule) =
+            serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
         Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&held)?), rule }))
     }
 

@@ -19,7 +19,7 @@ use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
 use tally_domain::ports::store::{
-    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, WriteBatch, StoreError, Write,
+    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
 use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
@@ -147,7 +147,8 @@ fn verify(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
         return Err(Reason::Acl.into());
     }
     if !Action::CANCELLABLE.contains(&cancellation.action) {
-        let detail = "only requests to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled";
+        let detail =
+            "only requests to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled";
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
     Ok(cancellation)
@@ -155,7 +156,11 @@ fn verify(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
 
 /// Stores a cancellation unless the request is completed, and returns this node's answer. The promise is permanent: the
 /// store accepts no vote or release after the cancellation.
-async fn store_cancellation(node: &Arc<Node>, envelope: &Envelope, cancellation: &Cancellation) -> Result<CancelResponse, Refusal> {
+async fn store_cancellation(
+    node: &Arc<Node>,
+    envelope: &Envelope,
+    cancellation: &Cancellation,
+) -> Result<CancelResponse, Refusal> {
     let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
     let _learning = node.approvals.write_lock().await;
     let row = node.store.request(tenant, &request)?;
@@ -177,7 +182,8 @@ async fn store_cancellation(node: &Arc<Node>, envelope: &Envelope, cancellation:
     let attempts = node.store.attempts(tenant, &request)?;
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
     // The machine that previously ran this node may have released its part of the result.
-    let released_before_sync = node.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
+    let released_before_sync =
+        node.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
     Ok(if released || released_before_sync { CancelResponse::Released } else { CancelResponse::Promised })
 }
 

@@ -1,7 +1,7 @@
 //! Gossips pending requests, approvals, rejections and cancellations. Each node that has one sends it to every other
 //! node, until all have stored it durably.
 
-use super::{DecodedRequest, decode, accept_approval, store_pending, stored_approvals, pending_row};
+use super::{DecodedRequest, accept_approval, decode, pending_row, store_pending, stored_approvals};
 use crate::approval::cancel;
 use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
@@ -15,7 +15,7 @@ use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::ports::store::{RequestState, PendingApprovalRow};
+use tally_domain::ports::store::{PendingApprovalRow, RequestState};
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
@@ -48,7 +48,8 @@ pub async fn deliver_result(node: &Arc<Node>, member: &NodeName, opened: &Verifi
     // because the caller waits for it.
     let task = tokio::spawn(async move {
         let message = request.clone();
-        let is_delivered = node.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
+        let is_delivered =
+            node.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
         let mut others = peers_in(&node, Audience::Signers);
         others.retain(|peer| !is_delivered || *peer != member);
         send_to_each(&node, others, &request);
@@ -158,7 +159,8 @@ pub async fn on_announcement(
     admit::check_sign_times(intent, now())?;
     if let Some(result) = request::stored_result(node, &opened)? {
         // Only the token domain's home node knows the result of a card request.
-        let has_other_home = node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
+        let has_other_home =
+            node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
         // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
         let is_certified = KeyRetirement::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
         let result = if has_other_home || is_certified { Vec::new() } else { result };
@@ -184,7 +186,9 @@ pub async fn on_announcement(
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
             // bundle may differ.
             Err(refusal) if refusal.reason == Reason::Storage => return Err(refusal),
-            Err(refusal) => tracing::debug!(reason = refusal.reason.as_str(), "an approval or rejection was not accepted"),
+            Err(refusal) => {
+                tracing::debug!(reason = refusal.reason.as_str(), "an approval or rejection was not accepted")
+            }
         }
     }
     if has_changed {
@@ -197,14 +201,20 @@ pub async fn on_announcement(
 
 /// Stores a peer's request as pending, if this node's own policy decision requires approvals. Returns whether it is
 /// new.
-async fn accept_pending(node: &Arc<Node>, decoded: &DecodedRequest, from: &NodeName, owner: &NodeName) -> Result<bool, Refusal> {
+async fn accept_pending(
+    node: &Arc<Node>,
+    decoded: &DecodedRequest,
+    from: &NodeName,
+    owner: &NodeName,
+) -> Result<bool, Refusal> {
     let intent = decoded.opened().intent();
     let _learning = node.approvals.write_lock().await;
     if pending_row(node, &intent.tenant, intent.request_id)?.is_some() {
         return Ok(false);
     }
     let stored = node.store.request(&intent.tenant, &intent.request_id)?;
-    let final_states = [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
+    let final_states =
+        [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
     if stored.is_some_and(|row| final_states.contains(&row.state)) {
         return Ok(false);
     }

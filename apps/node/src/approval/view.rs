@@ -42,7 +42,8 @@ pub async fn list_pending(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
     let mut all = Vec::new();
     let at = now();
     let open = |row: &&PendingApprovalRow| {
-        !super::is_expired(row, at) && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
+        !super::is_expired(row, at)
+            && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
     };
     for row in rows.iter().filter(|row| row.tenant == *tenant).filter(open) {
         if let Ok(full) = view_with(node, row, &stored_approvals(node, &row.tenant, row.request)?).await {
@@ -73,7 +74,8 @@ pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest
     for row in rows {
         let request = node.store.request(&row.tenant, &row.request)?;
         let approvals = stored_approvals(node, &row.tenant, row.request)?;
-        let closed_reason = super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
+        let closed_reason =
+            super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
         let state = match closed_reason {
             None => "expired",
             Some(Reason::Rejected) => "rejected",
@@ -154,7 +156,12 @@ pub fn with_pending_state(node: &Node, mut request: v1::Request, tenant: &Tenant
     Ok(request)
 }
 
-fn pending_out(node: &Node, row: &PendingApprovalRow, decoded: &DecodedRequest, approvals: &[ApprovalRow]) -> v1::PendingRequest {
+fn pending_out(
+    node: &Node,
+    row: &PendingApprovalRow,
+    decoded: &DecodedRequest,
+    approvals: &[ApprovalRow],
+) -> v1::PendingRequest {
     // Use one bundle throughout: another may become active meanwhile.
     let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), node.bundle(), now());
     let summary = query.summary(&bundle);

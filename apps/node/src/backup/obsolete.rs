@@ -18,22 +18,32 @@ pub(super) fn shares(node: &Node) -> Vec<ObsoleteBackup> {
     let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
     let certified: HashSet<Digest> = of_kind(Kind::Certificate).map(|stored| stored.label.id).collect();
     let old = |stored: &StoredBackup| {
-        let (reason, keep_reason) = classify(node, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
+        let (reason, keep_reason) =
+            classify(node, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
         Some(ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep_reason })
     };
     of_kind(Kind::Share).filter_map(old).collect()
 }
 
 /// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
-fn classify(node: &Node, stored: &StoredBackup, record: &KeyRecord, certified: bool) -> Option<(&'static str, Option<String>)> {
+fn classify(
+    node: &Node,
+    stored: &StoredBackup,
+    record: &KeyRecord,
+    certified: bool,
+) -> Option<(&'static str, Option<String>)> {
     // A retried key creation generates a different key under the same request ID.
     let is_same_key = |now: &KeyRecord| {
         now.public_key == record.public_key
             || (!certified && (&now.tenant, now.request_id) == (&record.tenant, record.request_id))
     };
-    let Some(held) = node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
+    let Some(held) =
+        node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
     else {
-        return Some(("of a key that is not active at this node", Some("it may be the only remaining copy of the share".into())));
+        return Some((
+            "of a key that is not active at this node",
+            Some("it may be the only remaining copy of the share".into()),
+        ));
     };
     let current = &*held.record;
     if node.retirements.state(&record.name) == Some(RetirementState::Destroyed) {
@@ -54,7 +64,8 @@ fn classify(node: &Node, stored: &StoredBackup, record: &KeyRecord, certified: b
     let keep_reason = if in_doubt {
         Some("the last drill did not pass".into())
     } else if lacking.is_empty() {
-        (former_key && !is_drill_verified(node, current)).then(|| "no drill has decrypted the backup that replaces it".into())
+        (former_key && !is_drill_verified(node, current))
+            .then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
         Some(format!("epoch {} is not backed up at {}", current.epoch.0, lacking.join(", ")))
     };

@@ -2,7 +2,7 @@
 
 use super::BACKUP_DIR_TIMEOUT;
 use crate::node::Node;
-use crate::node::backups::{StoredBackup, BackupTarget};
+use crate::node::backups::{BackupTarget, StoredBackup};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -100,7 +100,10 @@ fn load_drill_receipt(node: &Node, backup_dir: &BackupDir, full_scan: bool) {
         Err(error) => {
             let written = stamp.and_then(|(_, at)| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
             let started_ms = u64::try_from(written.as_millis()).unwrap_or_default();
-            let fault = format!("{error}; the last drill counts as failed: make the receipt readable by the node, or run the drill again");
+            let fault = format!(
+                "{error}; the last drill counts as failed: make the receipt readable by the node, or run the drill \
+                 again"
+            );
             (Some(Receipt { outcome: Outcome::Failed, started_ms, ..Receipt::default() }), Some(fault))
         }
     };
@@ -112,7 +115,9 @@ fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, 
     let backup = target.backup_dir.read(file).map_err(|error| error.to_string())?;
     let (cluster, writer) = (&backup.label.cluster, &backup.label.node);
     if (cluster, writer) != (&node.boot.cluster, node.name()) {
-        return Err(format!("{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"));
+        return Err(format!(
+            "{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"
+        ));
     }
     if backup.file_name() != file {
         return Err(format!("{file} was written as {}: restore that name, or remove the file", backup.file_name()));
@@ -128,7 +133,9 @@ fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, 
             && node.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
     };
     if stored.label.kind == Kind::Retirement && stored.record.as_ref().is_some_and(is_active) {
-        return Err(format!("{file} records the retirement of a key that is active on this node: find out which state is correct"));
+        return Err(format!(
+            "{file} records the retirement of a key that is active on this node: find out which state is correct"
+        ));
     }
     Ok(stored)
 }
@@ -136,7 +143,8 @@ fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, 
 /// Records a file's current content, or its removal. If that changes the backups of a threshold key, peers fetch this
 /// node's list again.
 pub(super) fn record_file(node: &Node, file: &str, found: Option<(FileStamp, Result<StoredBackup, String>)>) {
-    let of_key = |(_, stored): &(FileStamp, Result<StoredBackup, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
+    let of_key =
+        |(_, stored): &(FileStamp, Result<StoredBackup, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
     let is_key_backup = found.as_ref().is_some_and(of_key);
     let before = match found {
         Some(found) => node.backups.inventory().files.insert(file.to_owned(), found),

@@ -1,7 +1,7 @@
 //! Reports backup status to clients and metrics collectors.
 
 use super::{obsolete, peers};
-use crate::node::backups::{BackupCoverage, BackupItem, ObsoleteBackup, BackupItemState};
+use crate::node::backups::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
 use crate::node::{Node, now};
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -15,7 +15,9 @@ const LISTED_MAX: usize = 200;
 pub fn set_backup_status(node: &Node, key: &mut v1::Key) {
     let Some(name) = KeyName::parse(&key.name).ok().filter(|name| node.retirements.get(name).is_none()) else { return };
     key.not_backed_up_at = match node.keys.get(&name) {
-        Some(held) if held.state == KeyState::Active => peers::holders_without(node, &held.record, BackupCoverage::Share),
+        Some(held) if held.state == KeyState::Active => {
+            peers::holders_without(node, &held.record, BackupCoverage::Share)
+        }
         None if key.home == node.name().as_str() => {
             let inventory = node.backups.inventory();
             let items = inventory.reported.values().flat_map(|(items, _)| items).filter(|item| item.name == key.name);
@@ -48,9 +50,17 @@ pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsR
         time_ms: now().0,
         recovery_key: key.map(|key| key.0.to_vec()).unwrap_or_default(),
         same_key_peers,
-        faults: inventory.fault.iter().chain(&inventory.drill_fault).chain(unreadable).take(LISTED_MAX).cloned().collect(),
+        faults: inventory
+            .fault
+            .iter()
+            .chain(&inventory.drill_fault)
+            .chain(unreadable)
+            .take(LISTED_MAX)
+            .cloned()
+            .collect(),
         item_count: items.len() as u64,
-        missing_count: items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count() as u64,
+        missing_count: items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count()
+            as u64,
         items: items.into_iter().take(LISTED_MAX).map(item_out).collect(),
         old_count: old.len() as u64,
         old: old.into_iter().take(LISTED_MAX).collect(),
@@ -62,9 +72,12 @@ pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsR
 
 fn shares(node: &Node) -> Vec<(Kind, BackupItem)> {
     let active = node.keys.all().into_iter().filter(|held| held.state == KeyState::Active).map(|held| held.record);
-    let own = active.filter(|record| record.party(node.name()).is_some() && node.retirements.get(&record.name).is_none());
-    own.map(|r| (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(node, &r) }))
-        .collect()
+    let own =
+        active.filter(|record| record.party(node.name()).is_some() && node.retirements.get(&record.name).is_none());
+    own.map(|r| {
+        (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(node, &r) })
+    })
+    .collect()
 }
 
 fn state(node: &Node, record: &KeyRecord) -> BackupItemState {
@@ -91,7 +104,11 @@ fn item_out((kind, BackupItem { name, version, state }): (Kind, BackupItem)) -> 
     v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }
 }
 
-fn old_out(node: &Node, ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup, is_visible: impl Fn(&str) -> bool) -> Option<v1::OldBackup> {
+fn old_out(
+    node: &Node,
+    ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup,
+    is_visible: impl Fn(&str) -> bool,
+) -> Option<v1::OldBackup> {
     let stored = node.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
     let (digest, made_ms) = (stored.digest.0.to_vec(), stored.created_at.0);
     Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: keep.unwrap_or_default() })

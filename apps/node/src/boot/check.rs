@@ -3,8 +3,8 @@
 //!
 //! The check does not log in to the HSM, which counts wrong PINs. `tally hsm doctor` tests the PIN.
 
-use crate::boot::startup_bundle;
 use crate::boot::hsm;
+use crate::boot::startup_bundle;
 use crate::config;
 use crate::config::{Config, Isolation};
 use crate::json_rpc;
@@ -52,14 +52,14 @@ fn check_data_dir(dir: &Path) -> anyhow::Result<()> {
     let (path_name, existing_name) = (dir.display(), existing.display());
     ensure!(
         existing.is_dir(),
-        "cannot create `data_dir` {path_name}, because there is a file and no directory at {existing_name}: name another \
-         directory"
+        "cannot create `data_dir` {path_name}, because there is a file and no directory at {existing_name}: name \
+         another directory"
     );
     let writable = rustix::fs::access(existing, rustix::fs::Access::WRITE_OK);
     writable.with_context(|| {
         format!(
-            "`data_dir` {path_name}: this user cannot write in {existing_name}; create the directory and make this user \
-             its owner"
+            "`data_dir` {path_name}: this user cannot write in {existing_name}; create the directory and make this \
+             user its owner"
         )
     })
 }
@@ -156,7 +156,11 @@ const ENTRY_POINT: &[u8] = b"C_GetFunctionList";
 /// The environment variables of other modules are unknown.
 fn check_softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Result<()> {
     let Some(file) = env.get("SOFTHSM2_CONF") else { return Ok(()) };
-    check_file_exists(&format!("{section} `env`"), file, "put SoftHSM's configuration there, or correct `SOFTHSM2_CONF`")
+    check_file_exists(
+        &format!("{section} `env`"),
+        file,
+        "put SoftHSM's configuration there, or correct `SOFTHSM2_CONF`",
+    )
 }
 
 fn check_pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
@@ -177,11 +181,15 @@ fn check_rpc(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> any
     let Some(bundle) = bundle.filter(|_| !may_have_newer_bundle) else { return Ok(()) };
     let (client, path_name) = (&rpc.client, rpc.intent_key.display());
     let roster_client = bundle.roster().client(client).with_context(|| {
-        format!("[rpc] `client`: the roster has no client `{client}`: correct the name, or have it added to the policy bundle")
+        format!(
+            "[rpc] `client`: the roster has no client `{client}`: correct the name, or have it added to the \
+             policy bundle"
+        )
     })?;
     ensure!(
         roster_client.intent_key == key.verifying_key(),
-        "[rpc] `intent_key`: {path_name} is not the key that the roster names for client `{client}`: use that client's own file"
+        "[rpc] `intent_key`: {path_name} is not the key that the roster names for client `{client}`: use that \
+         client's own file"
     );
     Ok(())
 }

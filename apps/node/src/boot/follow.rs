@@ -4,8 +4,8 @@
 mod direct;
 mod poller;
 
-use super::store::{self, WritableStore};
 use super::hsm;
+use super::store::{self, WritableStore};
 use crate::config::{self, Config};
 use crate::net::relay::relay;
 use crate::net::tls::Tls;
@@ -71,7 +71,8 @@ pub async fn until_owner(
         () = &mut *stop => return Ok(None),
     };
     let own = Listeners::of(config, section);
-    let follower = Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot encode the listener addresses")?);
+    let follower =
+        Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot encode the listener addresses")?);
     // Bind before the first round, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
@@ -83,7 +84,8 @@ pub async fn until_owner(
     rpc.map(|rpc| serving.spawn(relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())));
     console.map(|console| serving.spawn(relay(console, poller.owner(), |owner| owner.as_ref()?.1.console.clone())));
     metrics.map(|metrics| serving.spawn(relay(metrics, poller.owner(), |owner| owner.as_ref()?.1.metrics.clone())));
-    let parts = direct::FollowerParts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
+    let parts =
+        direct::FollowerParts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
     direct.map(|direct| serving.spawn(direct::serve(direct, parts, poller.clone())));
     let ownership = loop {
         tokio::select! {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
-use tally_hsm_adapter::{PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role, HsmPair};
+use tally_hsm_adapter::{HsmPair, PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role};
 
 /// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
 ///
@@ -18,7 +18,9 @@ pub fn init_identity(config: &Config) -> anyhow::Result<VerifyingKey> {
     let (primary, standby) = hsm_settings(config)?;
     Ok(match (config.hsm.isolation, standby) {
         (Isolation::Thread, None) => tally_hsm_adapter::provision(primary.in_process()?)?,
-        (Isolation::Thread, Some(standby)) => tally_hsm_adapter::provision_pair(primary.in_process()?, standby.in_process()?)?,
+        (Isolation::Thread, Some(standby)) => {
+            tally_hsm_adapter::provision_pair(primary.in_process()?, standby.in_process()?)?
+        }
         (Isolation::Process, None) => tally_hsm_adapter::provision_remote(&primary.out_of_process()?)?,
         (Isolation::Process, Some(standby)) => {
             tally_hsm_adapter::provision_pair_remote(&primary.out_of_process()?, &standby.out_of_process()?)?

@@ -50,7 +50,9 @@ pub fn verify_tail(store: &dyn Store, config: &Config, identity: &VerifyingKey) 
     let Some(row) = store.checkpoint()? else {
         // The first checkpoint follows the first start. Only a crash between the two leaves boot entries without a
         // checkpoint.
-        return match store.log_entries(0, READ_BATCH)?.iter().all(|l| is_startup_entry(l)) && size <= u64::from(READ_BATCH) {
+        return match store.log_entries(0, READ_BATCH)?.iter().all(|l| is_startup_entry(l))
+            && size <= u64::from(READ_BATCH)
+        {
             true => Ok(UnverifiedLog { signed_size: 0, marker, subtrees: Vec::new() }),
             false => bail!("the audit log has {size} entries but no checkpoint: the checkpoint was removed"),
         };
@@ -89,8 +91,8 @@ pub fn verify_all(store: &dyn Store, config: &Config, identity: &VerifyingKey) -
     let mut read = Frontier::default();
     let mut read_to = |end: u64| {
         while read.size() < end {
-            let leaves =
-                store.log_entries(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
+            let leaves = store
+                .log_entries(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
             anyhow::ensure!(!leaves.is_empty(), "the audit log ends before entry {end}: entries were removed");
             leaves.iter().for_each(|leaf| read.append(leaf_hash(leaf)));
         }
@@ -147,7 +149,8 @@ fn tampered_message(signed: u64) -> String {
 
 /// Whether this entry is written at startup: a boot event, or the pinned bundle at the first start.
 fn is_startup_entry(leaf: &[u8]) -> bool {
-    Event::from_entry(leaf).is_ok_and(|e| matches!(e.body, EventBody::Boot { .. } | EventBody::Bundle(BundleEvent::Pinned { .. })))
+    Event::from_entry(leaf)
+        .is_ok_and(|e| matches!(e.body, EventBody::Boot { .. } | EventBody::Bundle(BundleEvent::Pinned { .. })))
 }
 
 /// Splits the log into the subtrees that hold its last leaves, at most `first_max` together, and the others.

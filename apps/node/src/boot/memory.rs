@@ -7,9 +7,9 @@ use std::path::Path;
 use tally_hsm_adapter::memory;
 
 /// Tells the operator that memory can be neither locked nor kept out of a swap area.
-const SWAP_WARNING: &str = "key shares could be written to the swap area, because this machine has one and this process may not lock its memory: under \
-     systemd set `LimitMEMLOCK=infinity` or `MemorySwapMax=0`, in a container allow it no swap or unlimited locked memory (`--ulimit memlock=-1`), or \
-     switch swap off (`swapoff -a`)";
+const SWAP_WARNING: &str = "key shares could be written to the swap area, because this machine has one and this \
+     process may not lock its memory: under systemd set `LimitMEMLOCK=infinity` or `MemorySwapMax=0`, in a container \
+     allow it no swap or unlimited locked memory (`--ulimit memlock=-1`), or switch swap off (`swapoff -a`)";
 
 /// Locks all memory of this process, or makes sure that there is no swap area for it.
 ///

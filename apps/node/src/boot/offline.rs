@@ -8,7 +8,7 @@ use crate::node::now;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use tally_audit::{Event, EventBody};
-use tally_domain::ports::store::{WriteBatch, Store as _, Write};
+use tally_domain::ports::store::{Store as _, Write, WriteBatch};
 use tally_domain::{KeyName, NodeName};
 use tally_signer::fence::{self, PeerRecord};
 use tally_store::SqliteStore;
@@ -22,7 +22,12 @@ pub fn accept_restore(config: &Config, peer: &NodeName) -> anyhow::Result<()> {
         let record = peer_record(store, peer)?;
         let accepted = record.acceptance(peer, store.peer_head(peer)?.as_ref(), now()).to_bytes();
         // Forget what the peer has signed about itself, but keep what it knows about this node.
-        let record = PeerRecord { pending_acceptance: accepted, signed: fence::SignedState::default(), starts: Vec::new(), ..record };
+        let record = PeerRecord {
+            pending_acceptance: accepted,
+            signed: fence::SignedState::default(),
+            starts: Vec::new(),
+            ..record
+        };
         let writes = vec![
             Write::AcceptPeer { node: peer.clone() },
             Write::PeerState { node: peer.clone(), state: record.encode_to_vec() },

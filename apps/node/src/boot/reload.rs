@@ -18,7 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
-        Err(error) => return tracing::warn!(%error, "cannot install a SIGHUP handler, so SIGHUP will terminate this process"),
+        Err(error) => {
+            return tracing::warn!(%error, "cannot install a SIGHUP handler, so SIGHUP will terminate this process");
+        }
     };
     while hangups.recv().await.is_some() {
         let sinks = reload_sinks(&node).await;

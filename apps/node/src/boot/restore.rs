@@ -4,8 +4,8 @@
 mod shares;
 
 use super::boot;
-use super::store::WritableStore;
 use super::hsm::create_sealing_key;
+use super::store::WritableStore;
 use crate::config::{Config, Mode};
 use crate::hsm_backup;
 use crate::log::checkpoint;
@@ -73,7 +73,12 @@ pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Dige
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, allow_older: bool) -> anyhow::Result<RestoreReport> {
+pub async fn restore(
+    config: Config,
+    grant: &Path,
+    from: Option<&Path>,
+    allow_older: bool,
+) -> anyhow::Result<RestoreReport> {
     let from = from.or(config.recovery.as_ref().map(|recovery| recovery.medium.as_path()));
     let backup_dir = BackupDir::at(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
@@ -102,7 +107,11 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, allow_ol
         }
     }
     let has_own = files.iter().any(|stored| stored.label.node == *owner);
-    ensure!(has_own, "{} has no backup of {owner}: name that node's backup directory with --restore-from", backup_dir.dir().display());
+    ensure!(
+        has_own,
+        "{} has no backup of {owner}: name that node's backup directory with --restore-from",
+        backup_dir.dir().display()
+    );
     let context = RestoreContext { node, backup_dir, files, grant };
     shares::restore(&context, &mut report).await;
     restore_hsm_keys(&context, allow_older, &mut report).await;
@@ -115,7 +124,11 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, allow_ol
     Ok(report)
 }
 
-async fn restore_hsm_keys(RestoreContext { node, backup_dir, files, grant }: &RestoreContext, allow_older: bool, report: &mut RestoreReport) {
+async fn restore_hsm_keys(
+    RestoreContext { node, backup_dir, files, grant }: &RestoreContext,
+    allow_older: bool,
+    report: &mut RestoreReport,
+) {
     let own: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
     let outcomes = match hsm_backup::restore::restore_all(node, backup_dir, &own, grant, allow_older).await {
         Ok(outcomes) => outcomes,
@@ -132,6 +145,7 @@ async fn restore_hsm_keys(RestoreContext { node, backup_dir, files, grant }: &Re
 async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKey> {
     let path = config.data_dir.join(REQUEST_FILE);
     let decrypted = hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
-    let advice = || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
+    let advice =
+        || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
     Ok(PrivateKey::from_pkcs8(&decrypted.with_context(advice)?)?)
 }

@@ -25,19 +25,19 @@ use crate::log::checkpoint;
 use crate::net::call_metrics::CallMetricsLayer;
 use crate::net::connections::accept;
 use crate::net::expiry::CertExpiryLayer;
+use crate::net::forwarded_caller;
 use crate::net::gate::StartupGateLayer;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
 use crate::net::stop_signal;
 use crate::net::typed_errors::TypedErrorsLayer;
-use crate::net::forwarded_caller;
 use crate::node::Node;
 use crate::peers;
 use crate::peers::shares;
 use crate::sign::{approved, pending_checks, presign};
+use crate::telemetry::traces::TraceLayer;
 use crate::timings::{Task, timings};
 use crate::vault;
-use crate::telemetry::traces::TraceLayer;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -127,7 +127,8 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         accept(listener, move || own.server(), slots.clone())
     }));
     let own = node.clone();
-    let forwarded = move |call: http::Request<Body>| forwarded_caller::replace_caller(call, own.name(), own.replication.key());
+    let forwarded =
+        move |call: http::Request<Body>| forwarded_caller::replace_caller(call, own.name(), own.replication.key());
     serve_metrics(&node).await?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection_builder = || {

@@ -91,8 +91,8 @@ pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Resul
     roster.node(name).with_context(|| {
         let names: Vec<_> = roster.nodes.iter().map(|node| node.name.as_str()).collect();
         format!(
-            "the roster of the policy bundle has no node `{name}`, only {}: correct `name`, or use the bundle of this node's \
-             cluster",
+            "the roster of the policy bundle has no node `{name}`, only {}: correct `name`, or use the bundle of \
+             this node's cluster",
             names.join(", ")
         )
     })
@@ -106,8 +106,8 @@ pub fn check_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
     let (theirs, ours) = (&bundle.roster().cluster, &config.cluster);
     if theirs != ours {
         bail!(
-            "the roster is for cluster `{theirs}`, the configuration for `{ours}`: correct `cluster`, or use the bundle of \
-             that cluster"
+            "the roster is for cluster `{theirs}`, the configuration for `{ours}`: correct `cluster`, or use the \
+             bundle of that cluster"
         );
     }
     Ok(())
@@ -174,7 +174,8 @@ fn read_signed(policy: &Policy) -> anyhow::Result<(SignedBundle, Vec<u8>)> {
     if envelope.len() > BUNDLE_MAX_BYTES {
         bail!("the policy bundle {path} is larger than {BUNDLE_MAX_BYTES} bytes");
     }
-    let signed = SignedBundle::from_bytes(&envelope).with_context(|| format!("{path} is not a signed policy bundle"))?;
+    let signed =
+        SignedBundle::from_bytes(&envelope).with_context(|| format!("{path} is not a signed policy bundle"))?;
     Ok((signed, envelope))
 }
 
@@ -182,13 +183,11 @@ fn read_signed(policy: &Policy) -> anyhow::Result<(SignedBundle, Vec<u8>)> {
 fn read_pinned(policy: &Policy, trust: Trust<'_>) -> anyhow::Result<(Bundle, Vec<u8>)> {
     let path = policy.bundle.display();
     let (signed, envelope) = read_signed(policy)?;
-    let bundle = signed
-        .verify(trust, now())
-        .with_context(|| {
-            format!(
-                "the policy bundle {path} is not the one that [policy] pins, or is not valid; compare the digest that `tally \
-                 policy show {path}` prints with the other operators', then correct `pinned` or the file"
-            )
-        })?;
+    let bundle = signed.verify(trust, now()).with_context(|| {
+        format!(
+            "the policy bundle {path} is not the one that [policy] pins, or is not valid; compare the digest \
+                 that `tally policy show {path}` prints with the other operators', then correct `pinned` or the file"
+        )
+    })?;
     Ok((bundle, envelope))
 }

@@ -2,7 +2,7 @@
 //! was lost.
 
 use super::store::{self, blocking};
-use super::{startup_bundle, log_check, hsm};
+use super::{hsm, log_check, startup_bundle};
 use crate::config::Config;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
@@ -84,8 +84,8 @@ impl MoveReport {
                 "The store is in PostgreSQL. Start this replica, and others with an empty `data_dir`."
             }
             (Destination::Sqlite, false) => {
-                "The store is in `data_dir` alone. Remove [store] from the configuration, start the node, and delete the \
-                 `data_dir` of each other replica."
+                "The store is in `data_dir` alone. Remove [store] from the configuration, start the node, and delete \
+                 the `data_dir` of each other replica."
             }
         }
     }

@@ -120,7 +120,10 @@ pub fn consume(node: &Node, before: &Roster, after: &Roster) {
             && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(node, before, &seat.node).is_ok());
         for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
             if let Err(error) = consent::withdraw(&node.config, &used) {
-                tracing::warn!(error = format!("{error:#}"), "cannot remove a used consent; it remains valid until it expires");
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot remove a used consent; it remains valid until it expires"
+                );
             }
         }
     }

@@ -37,7 +37,9 @@ fn voters(node: &Node, known: &KnownBundle) -> Vec<String> {
     let bundle = node.bundle();
     votes
         .iter()
-        .filter_map(|s| Some(bundle.roster().verify_with_history(|then| BundleVote::verify(s, then)).ok()?.0.to_string()))
+        .filter_map(|s| {
+            Some(bundle.roster().verify_with_history(|then| BundleVote::verify(s, then)).ok()?.0.to_string())
+        })
         .collect()
 }
 

@@ -3,7 +3,7 @@
 
 use crate::bundle;
 use crate::bundle::propose;
-use crate::bundle::vote::{self, VoteReply, VoteQuery, Stage};
+use crate::bundle::vote::{self, Stage, VoteQuery, VoteReply};
 use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, KnownBundle};
 use crate::node::Node;
 use crate::timings::timings;
@@ -66,14 +66,22 @@ pub(super) async fn query_all(
     Ok(responses.filter_map(|(peer, response)| Some((peer, response.ok()?))).collect())
 }
 
-async fn announce_to(node: &Arc<Node>, known: &KnownBundle, peer: &NodeName, query: &VoteQuery) -> Result<VoteReply, Refusal> {
-    let statement = |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
+async fn announce_to(
+    node: &Arc<Node>,
+    known: &KnownBundle,
+    peer: &NodeName,
+    query: &VoteQuery,
+) -> Result<VoteReply, Refusal> {
+    let statement =
+        |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
     let vetoes = known.vetoes.iter().map(|veto| statement(&veto.message)).collect::<Result<Vec<_>, _>>()?;
     let request = v1::TellBundleRequest {
         version: known.row.bundle.version,
         digest: known.row.bundle.digest.0.to_vec(),
         vetoes: vetoes.iter().map(wire::signed_message_out).collect(),
-        certificate: certificate(known)?.map(|c| c.votes.iter().map(wire::signed_message_out).collect()).unwrap_or_default(),
+        certificate: certificate(known)?
+            .map(|c| c.votes.iter().map(wire::signed_message_out).collect())
+            .unwrap_or_default(),
         without: query.without.iter().map(ToString::to_string).collect(),
         enough_willing: query.stage == Stage::Voting,
         confirming: query.stage == Stage::Confirming,
@@ -153,9 +161,11 @@ pub async fn on_announcement(
     };
     let query = VoteQuery { stage, without: without.collect::<Result<_, _>>()? };
     Ok(match vote::reply_to_peer(node, name, &query).await {
-        Ok(vote) => {
-            v1::TellBundleResponse { vote: vote.as_ref().map(wire::signed_message_out), willing: true, ..Default::default() }
-        }
+        Ok(vote) => v1::TellBundleResponse {
+            vote: vote.as_ref().map(wire::signed_message_out),
+            willing: true,
+            ..Default::default()
+        },
         Err(mut refusal) => {
             let (reason, detail) = (refusal.reason.as_str().into(), refusal.metadata.remove("detail"));
             v1::TellBundleResponse { reason, detail: detail.unwrap_or_default(), ..Default::default() }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::quorum::RosterChange;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
@@ -46,7 +46,8 @@ pub fn check(
         return Ok(());
     }
     editions::check_remaining_nodes(node, active, without)?;
-    Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(format!("a node address is invalid: {error}")))?;
+    Peers::dial(node.name(), next.roster(), &node.tls)
+        .map_err(|error| refused(format!("a node address is invalid: {error}")))?;
     let own = next.roster().node(node.name()).filter(|own| change.altered.contains(&own.name));
     if let Some(Err(fault)) = own.map(|own| node.tls.check(next.roster(), own)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
@@ -65,7 +66,8 @@ pub fn check(
 /// them lost. Replacing a node loses no keys: it keeps its name, and recovers them by repair or from backups.
 fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
     let is_removed = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
-    let without_home = node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
+    let without_home =
+        node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
     let signs = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
     let below_threshold = node.keys.all().into_iter().filter(|held| {
         let (key, holders) = (&held.record.name, &held.record.participants);
@@ -78,7 +80,8 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
             && holders.iter().any(|holder| signs(before, holder) && !signs(after, holder))
             && left < usize::from(held.record.threshold.t())
     });
-    let all = without_home.map(|held| held.record.name.clone()).chain(below_threshold.map(|held| held.record.name.clone()));
+    let all =
+        without_home.map(|held| held.record.name.clone()).chain(below_threshold.map(|held| held.record.name.clone()));
     let is_declared_lost = |key: &KeyName| after.earlier.iter().any(|earlier| earlier.keys_lost.contains(key));
     all.filter(|key| node.retirements.get(key).is_none() && !is_declared_lost(key)).collect()
 }
@@ -88,7 +91,12 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
 ///
 /// # Errors
 /// `BUNDLE_ROSTER`, `STORAGE`.
-pub async fn activate(node: &Node, next: Arc<Bundle>, change: &RosterChange, mut batch: WriteBatch) -> Result<(), Refusal> {
+pub async fn activate(
+    node: &Node,
+    next: Arc<Bundle>,
+    change: &RosterChange,
+    mut batch: WriteBatch,
+) -> Result<(), Refusal> {
     if change.removed.contains(node.name()) {
         tracing::error!("this machine has been removed from the cluster; stop it");
         return Err(refused("this machine has been removed from the cluster"));
@@ -104,7 +112,9 @@ pub async fn activate(node: &Node, next: Arc<Bundle>, change: &RosterChange, mut
     for peer in &change.removed {
         heartbeat_guards.push(node.peers.last_heartbeat(peer)?.lock_owned().await);
         let (size, root) = node.store.peer_head(peer)?.map_or((0, Digest([0; 32])), |head| (head.size, head.root));
-        batch.log_entries.insert(0, node.log_entry(EventBody::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
+        batch
+            .log_entries
+            .insert(0, node.log_entry(EventBody::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
         batch.writes.push(Write::AcceptPeer { node: peer.clone() });
         node.fences.forget(peer);
     }

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::reason::Cause;
 use tally_domain::{Digest, Reason, Refusal};
-use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, was_restrictive_in_0_1, is_restrictive};
+use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
 use tally_proto::v1;
 use tally_signer::veto::SignedVeto;
 
@@ -62,14 +62,14 @@ pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResp
 /// Stores a valid successor of the active bundle, with the earliest time at which this node votes for it.
 ///
 /// # Errors
-/// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`, `BUNDLE_CHAIN`,
-/// `BUNDLE_ROSTER`, `STORAGE`.
+/// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`,
+/// `BUNDLE_CHAIN`, `BUNDLE_ROSTER`, `STORAGE`.
 pub async fn store_from_peer(node: &Arc<Node>, bytes: &[u8]) -> Result<BundleName, Refusal> {
     store_proposal(node, bytes, false).await
 }
 
-/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is rejected.
-/// One from a peer is stored, but gets no vote until all nodes support it.
+/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is
+/// rejected. One from a peer is stored, but gets no vote until all nodes support it.
 async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
@@ -82,7 +82,8 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     }
     let active = node.bundle();
     if active.header().validity.is_none() {
-        let detail = "the active bundle was loaded from a directory and cannot have a successor; start the cluster with a signed bundle";
+        let detail = "the active bundle was loaded from a directory and cannot have a successor; start the cluster \
+             with a signed bundle";
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
     let opened = match opened(node, signed, &active).await {
@@ -96,12 +97,14 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
         membership::check(node, &active, &opened, &change, &change.removed)?;
     }
     let changes = changes(&active, &opened);
-    let is_restrictive = is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(node, &active));
+    let is_restrictive =
+        is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(node, &active));
     let at = now();
     // A membership change needs the operators' consent instead of a time lock.
     let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(node, &active)) };
     let (envelope, previous) = (bytes.to_vec(), active.digest());
-    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
+    let entry = node
+        .log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
     let write = BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, due };
     match commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
         Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(node, bytes, name, forked).await),
@@ -189,7 +192,8 @@ pub async fn activate_certified(
     }
     let seen = bundle::find(node, name)?.is_some();
     let envelope = if seen { Vec::new() } else { bytes.to_vec() };
-    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
+    let entry =
+        node.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
     let write = BundleWrite::Activate {
         bundle: name,
         previous,
@@ -245,17 +249,17 @@ pub fn proposal(node: &Node, name: BundleName) -> Result<v1::Proposal, Refusal> 
 pub fn refusal(e: &BundleVerifyError) -> Refusal {
     let reason = match e {
         BundleVerifyError::Oversized { .. } => Reason::Oversized,
-        BundleVerifyError::Signature { .. } | BundleVerifyError::TooFewSignatures { .. } | BundleVerifyError::NoAdmins => {
-            Reason::BundleSignatures
-        }
+        BundleVerifyError::Signature { .. }
+        | BundleVerifyError::TooFewSignatures { .. }
+        | BundleVerifyError::NoAdmins => Reason::BundleSignatures,
         BundleVerifyError::Expired { .. } | BundleVerifyError::NotYetValid { .. } => Reason::BundleExpired,
         BundleVerifyError::Forked { .. } => Reason::BundleForked,
         BundleVerifyError::Downgraded { .. } => Reason::BundleDowngrade,
         BundleVerifyError::Nodes(_) | BundleVerifyError::MixedNodeChange { .. } => Reason::BundleRoster,
         BundleVerifyError::AlreadyActive => Reason::BundleSettled,
-        BundleVerifyError::BrokenChain { .. } | BundleVerifyError::OtherCluster { .. } | BundleVerifyError::OtherDigest { .. } => {
-            Reason::BundleChain
-        }
+        BundleVerifyError::BrokenChain { .. }
+        | BundleVerifyError::OtherCluster { .. }
+        | BundleVerifyError::OtherDigest { .. } => Reason::BundleChain,
         _ => Reason::BundleInvalid,
     };
     Refusal::new(reason).with("detail", e.to_string().chars().take(DETAIL_MAX_CHARS).collect::<String>())

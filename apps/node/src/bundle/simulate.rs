@@ -11,7 +11,7 @@ use tally_audit::event::BucketSnapshot;
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::ports::store::NamedBucket;
 use tally_domain::{Action, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
-use tally_policy::{Bundle, Decision, Denial, ApprovalRequirement, SignedBundle, Trust};
+use tally_policy::{ApprovalRequirement, Bundle, Decision, Denial, SignedBundle, Trust};
 use tally_proto::v1;
 use tally_signer::admit::NO_RULE;
 use tally_signer::evaluate::{ApprovalInput, Evaluation, evaluate};
@@ -45,8 +45,9 @@ fn check_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
     if named == own {
         return Ok(());
     }
-    let detail =
-        format!("the draft is for cluster `{named}`, but this node belongs to `{own}`; correct the draft's roster.toml");
+    let detail = format!(
+        "the draft is for cluster `{named}`, but this node belongs to `{own}`; correct the draft's roster.toml"
+    );
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
@@ -64,7 +65,8 @@ pub fn simulate(
 ) -> Result<v1::Judgement, Refusal> {
     let at = now();
     let evaluation = evaluation(node, intent, ApprovalInput::None, bundle, at);
-    let evaluation = evaluation.and_then(|evaluation| check_freezes(node, intent, evaluation.as_ref()).map(|()| evaluation));
+    let evaluation =
+        evaluation.and_then(|evaluation| check_freezes(node, intent, evaluation.as_ref()).map(|()| evaluation));
     let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
     let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
     match evaluation {
@@ -134,7 +136,12 @@ pub fn evaluation(
 
 /// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a
 /// denial.
-pub fn evaluation_out(bundle: &Bundle, evaluation: &Evaluation, usage: Option<&[BucketSnapshot]>, detail_level: DetailLevel) -> v1::Judgement {
+pub fn evaluation_out(
+    bundle: &Bundle,
+    evaluation: &Evaluation,
+    usage: Option<&[BucketSnapshot]>,
+    detail_level: DetailLevel,
+) -> v1::Judgement {
     let (mut verdict, mut reason) = codes(&evaluation.decision);
     let full = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
     if full && verdict == "permit" {
@@ -155,7 +162,9 @@ pub fn evaluation_out(bundle: &Bundle, evaluation: &Evaluation, usage: Option<&[
         add_rules(&mut out, evaluation);
         out.charges = match usage {
             Some(usage) => buckets_out(Some(bundle), &evaluation.buckets, usage),
-            None => evaluation.charges.iter().map(|charge| charge_out(Some(bundle), &evaluation.buckets, charge)).collect(),
+            None => {
+                evaluation.charges.iter().map(|charge| charge_out(Some(bundle), &evaluation.buckets, charge)).collect()
+            }
         };
     }
     out
@@ -180,7 +189,8 @@ pub fn buckets_out(bundle: Option<&Bundle>, named: &[NamedBucket], usage: &[Buck
 pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &Charge) -> v1::LimitCharge {
     let limits = bundle.map(Bundle::limit_summaries).unwrap_or_default();
     let decimals = limits.into_iter().find(|limit| limit.id == charge.limit).and_then(|limit| limit.decimals);
-    let by = named.iter().find(|named| named.bucket == charge.bucket).map(|named| named.by.as_slice()).unwrap_or_default();
+    let by =
+        named.iter().find(|named| named.bucket == charge.bucket).map(|named| named.by.as_slice()).unwrap_or_default();
     let field = |(name, value): &(String, String)| v1::Field { name: name.clone(), value: value.clone() };
     v1::LimitCharge {
         limit: charge.limit.to_string(),
@@ -230,7 +240,9 @@ fn add_rules(out: &mut v1::Judgement, evaluation: &Evaluation) {
 
 /// The denial details that every caller may see: errors in the request's own content, or that no rule matches it.
 fn public_details(denied: &Denial) -> Vec<String> {
-    let Denial { reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, .. } = denied;
+    let Denial {
+        reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, ..
+    } = denied;
     let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
     let unpermitted = nothing && *reason == Reason::PolicyDenied;
     let no_rule = unpermitted.then(|| NO_RULE.to_owned());

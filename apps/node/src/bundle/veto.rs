@@ -2,8 +2,8 @@
 
 use crate::bundle::propose::proposal;
 use crate::bundle::{self, BundleState, gossip};
-use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use crate::node::{Node, now};
+use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;

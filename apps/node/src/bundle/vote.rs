@@ -14,8 +14,8 @@ use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
-use tally_domain::quorum::{RosterChange, required_consenters, quorum_without};
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
+use tally_domain::quorum::{RosterChange, quorum_without, required_consenters};
 use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle};
@@ -77,7 +77,8 @@ pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Vot
         editions::check_remaining_nodes(node, &active, &without)?;
         (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))?;
     }
-    let vote = BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
+    let vote =
+        BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
     let statement = vote.sign(node.boot.key(), node.boot.cert());
     // The choice of bundle is already durable, and does not depend on which nodes are excluded.
     if known.row.vote.is_some() {
@@ -97,8 +98,12 @@ pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Vot
         }
     }
     let unseated = change.removed.into_iter().collect();
-    let write =
-        BundleWrite::Vote { previous: vote.previous, bundle: name, message: statement.encode_to_vec(), removed_nodes: unseated };
+    let write = BundleWrite::Vote {
+        previous: vote.previous,
+        bundle: name,
+        message: statement.encode_to_vec(),
+        removed_nodes: unseated,
+    };
     let entry = node.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
     commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
     Ok(Some(statement))
@@ -149,17 +154,28 @@ fn check_willing(
 
 /// Of two competing membership changes, the higher version wins unless the other already has a vote. So all nodes
 /// choose alike, and admins can correct a change by signing another.
-async fn check_competing(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>, stage: Stage) -> Result<(), Refusal> {
+async fn check_competing(
+    node: &Arc<Node>,
+    name: BundleName,
+    active: &Arc<Bundle>,
+    stage: Stage,
+) -> Result<(), Refusal> {
     for rival in bundle::all(node)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
         if rival.row.vote.is_some() {
-            return Err(membership::refused(format!("it has voted for version {version}; sign this change after that one")));
+            return Err(membership::refused(format!(
+                "it has voted for version {version}; sign this change after that one"
+            )));
         }
-        if matches!(stage, Stage::Polling | Stage::FirstVote) && version > name.version && rival.state == BundleState::Ready
+        if matches!(stage, Stage::Polling | Stage::FirstVote)
+            && version > name.version
+            && rival.state == BundleState::Ready
         {
             let other = successor(node, rival.row.bundle, active).await?;
             if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
-                return Err(membership::refused(format!("version {version} changes nodes too, and the higher number wins")));
+                return Err(membership::refused(format!(
+                    "version {version} changes nodes too, and the higher number wins"
+                )));
             }
         }
     }
@@ -194,7 +210,8 @@ async fn try_collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> 
     let declared_gone = &change.removed | &consents::declared_gone(node, active.roster());
     let certificate = match gather_certificate(node, name, &active, &change.removed).await {
         Err(refusal)
-            if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition) && declared_gone != change.removed =>
+            if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition)
+                && declared_gone != change.removed =>
         {
             gather_certificate(node, name, &active, &declared_gone).await?
         }

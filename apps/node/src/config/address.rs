@@ -12,8 +12,8 @@ pub fn read<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> 
     let text = String::deserialize(from)?;
     text.parse().map_err(|_| {
         D::Error::custom(format!(
-            "`{text}` is not a valid listen address: write an IP address of this machine and a port, such as \"10.0.0.1:7101\" or \
-             \"[::1]:7101\"; host names are not resolved"
+            "`{text}` is not a valid listen address: write an IP address of this machine and a port, such as \
+             \"10.0.0.1:7101\" or \"[::1]:7101\"; host names are not resolved"
         ))
     })
 }

@@ -35,8 +35,8 @@ impl Console {
         ensure!(self.cert.is_some() || is_local, "[console] needs `cert` and `key`, unless it listens on 127.0.0.1");
         if self.trial_keys.is_some() && (mode != Mode::Development || !is_local) {
             bail!(
-                "[console] `trial_keys` lets anybody who opens the console approve: remove it. It is for `mode = \"development\"` \
-                 on 127.0.0.1"
+                "[console] `trial_keys` lets anybody who opens the console approve: remove it. It is for `mode = \
+                 \"development\"` on 127.0.0.1"
             );
         }
         Ok(())

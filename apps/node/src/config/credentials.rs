@@ -1,6 +1,6 @@
-//! Secrets that systemd passes to the service (`LoadCredential=` in deploy/systemd/tallyd.service). They replace the files
-//! named in node.toml, which can then be readable by root only. One configuration thus serves both the service and
-//! commands run as root.
+//! Secrets that systemd passes to the service (`LoadCredential=` in deploy/systemd/tallyd.service). They replace the
+//! files named in node.toml, which can then be readable by root only. One configuration thus serves both the service
+//! and commands run as root.
 
 use super::Config;
 use std::path::Path;

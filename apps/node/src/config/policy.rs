@@ -30,7 +30,9 @@ impl TryFrom<String> for Pinned {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let bytes = text.strip_prefix("sha256:").and_then(|digits| hex::decode(digits).ok());
         let digest = bytes.and_then(|bytes| Digest::from_slice(&bytes));
-        digest.map(Self).ok_or("`pinned` must be `sha256:` followed by the 64 hex digits that `tally policy show` prints")
+        digest
+            .map(Self)
+            .ok_or("`pinned` must be `sha256:` followed by the 64 hex digits that `tally policy show` prints")
     }
 }
 
@@ -46,8 +48,8 @@ impl TryFrom<String> for Span {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let seconds =
-            parse_duration(&text).ok_or("a duration must be a number of seconds, minutes, hours or days, such as \"24h\"")?;
+        let seconds = parse_duration(&text)
+            .ok_or("a duration must be a number of seconds, minutes, hours or days, such as \"24h\"")?;
         Ok(Self { ms: u64::from(seconds) * 1_000 })
     }
 }

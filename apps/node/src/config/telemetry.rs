@@ -25,7 +25,8 @@ fn hosts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     match hosts.iter().find(|host| !is_name(host)) {
         None => Ok(hosts),
         Some(bad) => Err(D::Error::custom(format!(
-            "`{bad}` is not a valid host name: `hosts` under [metrics] must be names without scheme and port, such as \"node-1.internal\""
+            "`{bad}` is not a valid host name: `hosts` under [metrics] must be names without scheme and port, such \
+             as \"node-1.internal\""
         ))),
     }
 }
@@ -54,7 +55,11 @@ impl TryFrom<String> for Endpoint {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let uri = text.parse::<http::Uri>().ok();
         let is_endpoint = uri.is_some_and(|uri| uri.scheme_str() == Some("http") && uri.port().is_some());
-        if is_endpoint { Ok(Self(text)) } else { Err("`traces.endpoint` must be a collector's address, as `http://host:port`") }
+        if is_endpoint {
+            Ok(Self(text))
+        } else {
+            Err("`traces.endpoint` must be a collector's address, as `http://host:port`")
+        }
     }
 }
 

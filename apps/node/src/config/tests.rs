@@ -131,13 +131,19 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
     }
 
     let minimal = load("", "pin_fd = 7").unwrap();
-    assert_eq!((minimal.mode, minimal.log.format, minimal.log.level.as_str()), (Mode::Production, LogFormat::Text, "info"));
+    assert_eq!(
+        (minimal.mode, minimal.log.format, minimal.log.level.as_str()),
+        (Mode::Production, LogFormat::Text, "info")
+    );
     assert_eq!((minimal.hsm.workers, minimal.hsm.isolation), (2, Isolation::Process));
     assert_eq!(minimal.wrap.destroy_delay_min.ms, 24 * 3_600_000);
-    let disabled = (minimal.metrics.is_none(), minimal.traces.is_none(), minimal.rpc.is_none(), minimal.policy.is_none());
+    let disabled =
+        (minimal.metrics.is_none(), minimal.traces.is_none(), minimal.rpc.is_none(), minimal.policy.is_none());
     assert_eq!(disabled, (true, true, true, true));
     assert_eq!((minimal.hsm.timeout.0.as_secs(), minimal.signing.presignatures), (2, 512));
-    assert!(minimal.store.is_none() && minimal.recovery.is_none() && minimal.console.is_none() && minimal.sinks.is_empty());
+    assert!(
+        minimal.store.is_none() && minimal.recovery.is_none() && minimal.console.is_none() && minimal.sinks.is_empty()
+    );
 
     let sections = "pin_fd = 7\n[store]\nengine = \"postgres\"\nurl_file = \"u\"\nadvertise = \"a:1\"\n\
                     [[sink]]\nname = \"s\"\nkind = \"slack\"\nurl_file = \"u\"\ntenants = [\"*\"]";

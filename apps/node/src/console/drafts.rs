@@ -1,7 +1,7 @@
 //! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
 //! writes, so admins can mix the console and the CLI.
 
-use super::response::{ApiResult, Bytes, ApiError, run_blocking, to_base64};
+use super::response::{ApiError, ApiResult, Bytes, run_blocking, to_base64};
 use super::rules::{FileTexts, texts};
 use super::sessions::ConsoleUser;
 use super::webauthn::PasskeyResponse;
@@ -154,14 +154,15 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
     // A test case sets its own time. So it runs on the bare files, which never expire, as in `tally policy test`.
     let before = SignedBundle::from_bytes(&bundle::bytes(node, &active.digest())?).map_err(|_| Reason::Tampered)?;
     let before = before.files().map_err(ApiError::range)?;
-    let (before, after) = (Bundle::load(&before).map_err(ApiError::range)?, Bundle::load(&files).map_err(ApiError::range)?);
+    let (before, after) =
+        (Bundle::load(&before).map_err(ApiError::range)?, Bundle::load(&files).map_err(ApiError::range)?);
     let cases = Case::load_all(&after, &files).map_err(ApiError::range)?;
     let changed = cases
         .iter()
         .map(|case| (case.run(&before), case.run(&after)))
         .filter(|(was, is)| was.actual != is.actual || is.mismatch.is_some());
-    let changed =
-        changed.map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
+    let changed = changed
+        .map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
     let too_old = editions::check(node, active, &draft, &bundle::consents::declared_gone(node, active.roster())).err();
     let checked = json!({
         "file": to_base64(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
@@ -222,7 +223,8 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
         if others.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
             return Err(Reason::Overloaded.into());
         }
-        store_draft(&task_node, &signed).map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
+        store_draft(&task_node, &signed)
+            .map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
         let signers = signed.signers(active.admins()).map_or(0, |names| names.len());
         Ok((signed, response, active.admins().needed().is_some_and(|needed| signers >= needed)))
     })
@@ -239,7 +241,8 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
 
 /// Merges new assertions with those that the same passkey made at other nodes' consoles.
 fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &PasskeyResponse) -> Result<(), ApiError> {
-    let enrolled = Some(credential.own_passkey(user)?).filter(|enrolled| enrolled.admin).ok_or(ApiError::UnknownPasskey)?;
+    let enrolled =
+        Some(credential.own_passkey(user)?).filter(|enrolled| enrolled.admin).ok_or(ApiError::UnknownPasskey)?;
     let (key_id, digest) = (enrolled.passkey.to_string(), signed.digest());
     let before = signed.signatures().iter().find(|own| own.key_id == key_id);
     let before = before.and_then(|own| PasskeySignature::decode(own.signature.as_slice()).ok()).unwrap_or_default();

@@ -16,17 +16,17 @@ const FILES: &[(&str, &str)] = &page![
     "dom.js",
     "draft.js",
     "en.js",
-    "entrance.js",
+    "i18n.js",
+    "login.js",
     "main.js",
     "nodes.js",
     "passkey.js",
+    "payloads.js",
     "payment.js",
     "reports.js",
     "request.js",
     "rules.js",
-    "statements.js",
     "waiting.js",
-    "words.js",
     "zh.js"
 ];
 

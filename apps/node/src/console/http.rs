@@ -1,7 +1,7 @@
 //! The console's HTTP layer: access checks, size and concurrency limits, and security headers.
 
-use super::response::{ApiResult, ApiError, parse_body};
 use super::files::file;
+use super::response::{ApiError, ApiResult, parse_body};
 use super::sessions::{self, SESSION_MS};
 use super::{Console, call, webauthn};
 use crate::net::deadline;
@@ -68,9 +68,13 @@ pub async fn handle(console: Arc<Console>, request: Request<Incoming>) -> Reply 
         );
     };
     // Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
-    let is_same_origin = header_value(&head, "sec-fetch-site") == "same-origin" && header_value(&head, "origin") == site.origin;
+    let is_same_origin =
+        header_value(&head, "sec-fetch-site") == "same-origin" && header_value(&head, "origin") == site.origin;
     if head.method != Method::POST || !is_same_origin || header_value(&head, "content-type") != "application/json" {
-        return plain(StatusCode::FORBIDDEN, "this endpoint serves only this node's console; programs must use gRPC".into());
+        return plain(
+            StatusCode::FORBIDDEN,
+            "this endpoint serves only this node's console; programs must use gRPC".into(),
+        );
     }
     let (is_secure, node) = (site.origin.starts_with("https:"), console.node.clone());
     // Browsers share cookies between the ports of a host, and not all accept `Secure` from localhost.
@@ -89,7 +93,8 @@ pub async fn handle(console: Arc<Console>, request: Request<Incoming>) -> Reply 
         ("enrol", _) => json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new))),
         ("trial", _) => json(parse_body(&body).and_then(|params| webauthn::trial(&node, &site, &params))),
         ("login", _) => {
-            match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now())) {
+            match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now()))
+            {
                 Ok(token) => {
                     let secure = if is_secure { "; Secure" } else { "" };
                     let set = format!(
@@ -131,7 +136,11 @@ fn site(node: &Node, host: &str) -> Result<Site, String> {
     let rp_id = node.config.console.as_ref().and_then(|console| console.rp_id.clone()).filter(|id| is_within(id));
     let origin = format!("{}://{host}", if is_within("localhost") { "http" } else { "https" });
     rp_id.map(|rp_id| Site { origin, rp_id }).ok_or_else(|| {
-        format!("console.toml of the active bundle does not list {} under [pages]; until it does, set `rp_id` under [console] so that users can create passkeys", node.name())
+        format!(
+            "console.toml of the active bundle does not list {} under [pages]; until it does, set `rp_id` under \
+             [console] so that users can create passkeys",
+            node.name()
+        )
     })
 }
 

@@ -67,7 +67,10 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
             };
             if acceptor.1.elapsed() > CERT_RELOAD_INTERVAL {
                 let new = tls(&config).inspect_err(|error| {
-                    tracing::warn!(error = format!("{error:#}"), "cannot reload the console's TLS certificate; the previous one stays in use")
+                    tracing::warn!(
+                        error = format!("{error:#}"),
+                        "cannot reload the console's TLS certificate; the previous one stays in use"
+                    )
                 });
                 acceptor = (new.unwrap_or(acceptor.0), Instant::now());
             }

@@ -4,8 +4,8 @@ use super::response::ApiResult;
 use super::rules::proposals;
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
-use crate::pipeline::Call;
 use crate::node::Node;
+use crate::pipeline::Call;
 use crate::request::tenants::owner;
 use crate::{api, backup, bundle, freeze};
 use serde_json::{Value, json};
@@ -27,8 +27,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Nodes)?;
     let (status, backups) = (api::full_status(node).await?, backup::status::report(node, |_| true));
     let operates = |tenant: &Tenant| {
-        user
-            .access
+        user.access
             .clients
             .iter()
             .filter_map(|id| user.bundle.roster().client(id))

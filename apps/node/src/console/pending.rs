@@ -1,7 +1,7 @@
 //! Shows requests that are pending approval, and accepts the user's signed decisions.
 
-use super::response::{ApiResult, ApiError};
 use super::drafts;
+use super::response::{ApiError, ApiResult};
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
 use crate::activity;
@@ -61,7 +61,8 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     });
     // An approver can decide without advice, and is told that there is none.
     let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
-    let all = all.into_iter().map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice.next().flatten())));
+    let all =
+        all.into_iter().map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice.next().flatten())));
     let drafts = if user.access.admin { drafts::list(node, &user.bundle) } else { Vec::new() };
     Ok(json!({ "requests": all.collect::<Vec<_>>(), "drafts": drafts }))
 }
@@ -101,19 +102,30 @@ fn is_approver(pending: &v1::PendingRequest, user: &ConsoleUser) -> bool {
 
 /// Encodes a pending request. Omits the digest of the approval text, which the browser computes from the text it
 /// displays.
-fn pending_json(node: &Node, user: &ConsoleUser, row: &PendingApprovalRow, pending: v1::PendingRequest, advice: Value) -> Value {
+fn pending_json(
+    node: &Node,
+    user: &ConsoleUser,
+    row: &PendingApprovalRow,
+    pending: v1::PendingRequest,
+    advice: Value,
+) -> Value {
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
-    let evaluation =
-        intent.as_ref().and_then(|intent| simulate(node, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
+    let evaluation = intent
+        .as_ref()
+        .and_then(|intent| simulate(node, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
     let charge = |c: &v1::LimitCharge| json!({ "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals });
     let quorums = |all: &[v1::GroupQuorum]| {
         all.iter().map(|q| json!({ "group": q.group, "persons": q.persons })).collect::<Vec<_>>()
     };
     let path = |path: &v1::ApprovalPath| json!({ "rule": path.rule, "needed": quorums(&path.needed), "missing": quorums(&path.missing) });
     let needs: Vec<Vec<_>> = pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect();
-    let approved: Vec<_> =
-        pending.said.iter().filter(|decision| decision.verdict == "approved").map(|decision| decision.person.as_str()).collect();
+    let approved: Vec<_> = pending
+        .said
+        .iter()
+        .filter(|decision| decision.verdict == "approved")
+        .map(|decision| decision.person.as_str())
+        .collect();
     let stored = approval::stored_approvals(node, &row.tenant, row.request).unwrap_or_default();
     let had_approved = stored.iter().any(|row| row.approver == user.user_name && row.verdict == Verdict::Approve);
     json!({

@@ -45,9 +45,11 @@ impl ApiError {
                 );
             }
             Self::LoggedOut => (StatusCode::UNAUTHORIZED, "LOGGED_OUT", "log in first".into()),
-            Self::UnknownPasskey => {
-                (StatusCode::FORBIDDEN, "UNKNOWN_PASSKEY", "the passkey is not in the active bundle, or is not authorised for this action".into())
-            }
+            Self::UnknownPasskey => (
+                StatusCode::FORBIDDEN,
+                "UNKNOWN_PASSKEY",
+                "the passkey is not in the active bundle, or is not authorised for this action".into(),
+            ),
             Self::Passkey(bad) => (StatusCode::FORBIDDEN, "PASSKEY", bad.to_string()),
             Self::NoSuchCall => (StatusCode::NOT_FOUND, "NO_SUCH_CALL", "reload the page".into()),
         };
@@ -78,7 +80,9 @@ pub fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 }
 
 /// Runs CPU-intensive work on a blocking thread.
-pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ApiError> + Send + 'static) -> Result<T, ApiError> {
+pub async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)?
 }
 

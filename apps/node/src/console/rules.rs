@@ -1,7 +1,7 @@
 //! The console's view of the active bundle and its proposed successors.
 
-use super::response::{ApiResult, ApiError, to_base64};
 use super::drafts;
+use super::response::{ApiError, ApiResult, to_base64};
 use super::sessions::ConsoleUser;
 use crate::bundle;
 use crate::node::Node;
@@ -76,8 +76,11 @@ fn readable_summary(bundle: &Bundle) -> Value {
     let approvers = bundle.approver_summaries().into_iter().map(|approver| {
         let own =
             bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == approver.name);
-        let passkeys: Vec<_> =
-            own.map(|one| json!({ "id": to_base64(&one.passkey.id), "label": one.label, "words": one.fingerprint_words() })).collect();
+        let passkeys: Vec<_> = own
+            .map(
+                |one| json!({ "id": to_base64(&one.passkey.id), "label": one.label, "words": one.fingerprint_words() }),
+            )
+            .collect();
         json!({ "name": approver.name, "groups": approver.groups, "clients": approver.clients, "passkeys": passkeys })
     });
     let summary = bundle.summary();

@@ -31,16 +31,25 @@ pub struct ReportParams {
     language: Language,
 }
 
-pub async fn search(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, .. }: SearchParams) -> ApiResult {
+pub async fn search(
+    node: &Arc<Node>,
+    user: ConsoleUser,
+    SearchParams { filter, after, .. }: SearchParams,
+) -> ApiResult {
     let search = activity::query(node, move |index, _| {
         index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE, PAYMENTS_LISTED)
     });
     let Indexed { found, behind } = search.await?;
-    let next = found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::page_token).unwrap_or_default();
+    let next =
+        found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::page_token).unwrap_or_default();
     Ok(json!({ "entries": found, "next": next, "behind": behind }))
 }
 
-pub async fn csv(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, language }: SearchParams) -> ApiResult {
+pub async fn csv(
+    node: &Arc<Node>,
+    user: ConsoleUser,
+    SearchParams { filter, after, language }: SearchParams,
+) -> ApiResult {
     let part = activity::query(node, move |index, behind| {
         (behind == 0).then(|| index.csv(&Scope::ConsoleUser(user.access), &filter, &after, language)).transpose()
     });
@@ -49,7 +58,11 @@ pub async fn csv(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, aft
     Ok(json!({ "csv": csv, "next": next, "behind": behind }))
 }
 
-pub async fn report(node: &Arc<Node>, user: ConsoleUser, ReportParams { since, until, language }: ReportParams) -> ApiResult {
+pub async fn report(
+    node: &Arc<Node>,
+    user: ConsoleUser,
+    ReportParams { since, until, language }: ReportParams,
+) -> ApiResult {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
     let Indexed { found, behind } = activity::report(node, Scope::ConsoleUser(user.access), period, language).await?;
     Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))

@@ -1,8 +1,8 @@
 //! Console login sessions. They exist only in memory, and are valid only while their passkey is in the active bundle.
 
 use super::Console;
-use super::response::{ApiError, to_base64};
 use super::http::Site;
+use super::response::{ApiError, to_base64};
 use super::webauthn::{PasskeyResponse, trial_key};
 use crate::node::{fresh_rng, now};
 use aws_lc_rs::hmac;
@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::dsse::pae;
 use tally_domain::passkey::BadAssertion;
-use tally_domain::{Digest, NodeName, ApproverName, Reason, UnixMillis};
+use tally_domain::{ApproverName, Digest, NodeName, Reason, UnixMillis};
 use tally_policy::{Bundle, Screen, UserAccess};
 use zeroize::Zeroizing;
 
@@ -124,7 +124,10 @@ impl Sessions {
         login: Login,
         at: UnixMillis,
     ) -> Result<Zeroizing<String>, ApiError> {
-        let issued_at = self.issued_at(&login.challenge).filter(|issued_at| at < issued_at.plus(CHALLENGE_MS)).ok_or(Reason::Expired)?;
+        let issued_at = self
+            .issued_at(&login.challenge)
+            .filter(|issued_at| at < issued_at.plus(CHALLENGE_MS))
+            .ok_or(Reason::Expired)?;
         let enrolled = login.touch.passkey(bundle)?;
         let assertion = login.touch.assertions(enrolled).pop().ok_or(ApiError::Passkey(BadAssertion::Form))?;
         let signed = Digest::of(&pae(LOGIN_TYPE, login.challenge.as_bytes()));
@@ -146,7 +149,8 @@ impl Sessions {
         own.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
         let token = Zeroizing::new(to_base64(random().as_slice()));
         tracing::info!(person = %user_name, "a user logged in to the console");
-        let session = Session { user_name, passkey: enrolled.passkey.key.fingerprint(), started_at: at, last_active: at };
+        let session =
+            Session { user_name, passkey: enrolled.passkey.key.fingerprint(), started_at: at, last_active: at };
         state.open.insert(Digest::of(token.as_bytes()), session);
         Ok(token)
     }

@@ -1,8 +1,8 @@
 //! Converts a browser's WebAuthn assertions into the form that nodes verify. Also handles new passkeys, and simulated
 //! passkeys for trials.
 
-use super::response::{ApiResult, Bytes, ApiError, to_base64};
 use super::http::Site;
+use super::response::{ApiError, ApiResult, Bytes, to_base64};
 use super::sessions::ConsoleUser;
 use crate::node::Node;
 use prost::Message as _;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tally_domain::ApproverName;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest};
 use tally_domain::passkey::{
-    Assertion, BadAssertion, CredentialKey, BATCH_MAX, Passkey, PasskeySignature, RelyingParty,
+    Assertion, BATCH_MAX, BadAssertion, CredentialKey, Passkey, PasskeySignature, RelyingParty,
 };
 use tally_policy::{Bundle, EnrolledPasskey};
 
@@ -128,6 +128,7 @@ pub fn trial(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
         bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == params.person);
     let (enrolled, key) = own.find_map(|one| Some((one, trial_key(node, one)?))).ok_or(ApiError::UnknownPasskey)?;
     let simulated = Assertion::simulated(&key, &site.rp_id, &site.origin, &params.challenge.0);
-    let assertion = [simulated.authenticator_data, simulated.client_data, simulated.signature].map(|part| to_base64(&part));
+    let assertion =
+        [simulated.authenticator_data, simulated.client_data, simulated.signature].map(|part| to_base64(&part));
     Ok(json!({ "credential": to_base64(&enrolled.passkey.id), "assertions": [assertion] }))
 }

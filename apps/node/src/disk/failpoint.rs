@@ -6,7 +6,8 @@ use tally_domain::KekState;
 use tally_domain::ports::store::hsm_backup::BackupWrite;
 use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
 use tally_domain::ports::store::{
-    ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, StateSyncWrite, KekWrite, RetirementWrite, WriteBatch, StoreError, Write,
+    ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, KekWrite, RetirementWrite, StateSyncWrite, StoreError, Write,
+    WriteBatch,
 };
 use tally_recovery::Kind;
 
@@ -39,10 +40,11 @@ impl Failpoint {
         })
     }
 
-    /// The failpoint of a write batch: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`, `destroying`,
-    /// `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`, `bundle-active`, `keep`,
-    /// `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`, `start`, `key-end`, `erase`,
-    /// `erased`, `told`, `adopt`, `learnt`, `restore`, `manifest`, `restore-key`, `restore-page`, or none of them.
+    /// The failpoint of a write batch: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`,
+    /// `destroying`, `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`,
+    /// `bundle-active`, `keep`, `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`,
+    /// `start`, `key-end`, `erase`, `erased`, `told`, `adopt`, `learnt`, `restore`, `manifest`, `restore-key`,
+    /// `restore-page`, or none of them.
     pub fn of(batch: &WriteBatch) -> Self {
         let name = batch.writes.iter().find_map(|w| match w {
             Write::Kek(write) => kek(write),

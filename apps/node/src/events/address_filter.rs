@@ -99,9 +99,9 @@ mod tests {
     fn only_public_and_allowed_addresses_pass_however_they_are_written() {
         let passes = |filter: &AddressFilter, address: &str| filter.check(address.parse().unwrap()).is_ok();
         let public_only = AddressFilter::new(&[], true).unwrap();
-        let private = "0.0.0.0 10.0.0.1 100.127.255.255 127.0.0.2 169.254.1.1 172.31.0.1 192.168.1.1 198.19.0.1 224.0.0.1 \
-                       255.255.255.255 :: ::1 fe80::1 fd00::1 ff02::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::7f00:1 \
-                       64:ff9b:1::1 2002:a00:1:: 2001::1 2001:db8::1";
+        let private = "0.0.0.0 10.0.0.1 100.127.255.255 127.0.0.2 169.254.1.1 172.31.0.1 192.168.1.1 198.19.0.1 \
+             224.0.0.1 255.255.255.255 :: ::1 fe80::1 fd00::1 ff02::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::7f00:1 \
+             64:ff9b:1::1 2002:a00:1:: 2001::1 2001:db8::1";
         private.split(' ').for_each(|address| assert!(!passes(&public_only, address), "{address}"));
         let public = "9.255.255.255 100.128.0.0 172.32.0.0 2001:200::1 2a00::1 ::ffff:11.0.0.1 64:ff9b::b00:1";
         public.split(' ').for_each(|address| assert!(passes(&public_only, address), "{address}"));

@@ -3,8 +3,8 @@
 //! The host name is resolved once per connection. Every address is checked, and the connection uses one of the checked
 //! addresses. Redirects and proxies are not used. Only the status and `Retry-After` of a response are interpreted.
 
-use super::publisher::{RESPONSE_TIMEOUT, Failure};
 use super::address_filter::AddressFilter;
+use super::publisher::{Failure, RESPONSE_TIMEOUT};
 use super::settings;
 use crate::config::Sink;
 use crate::node::now;
@@ -106,8 +106,14 @@ impl HttpSink {
         let tcp = connect_any(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
         tcp.set_nodelay(true).context("cannot set up the connection")?;
         let Some(tls) = &self.tls else { return start_http(tcp).await };
-        let name = ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is not a valid TLS server name"))?;
-        start_http(tls.connect(name, tcp).await.with_context(|| format!("the TLS handshake with {} failed", self.authority))?).await
+        let name =
+            ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is not a valid TLS server name"))?;
+        start_http(
+            tls.connect(name, tcp)
+                .await
+                .with_context(|| format!("the TLS handshake with {} failed", self.authority))?,
+        )
+        .await
     }
 
     fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
@@ -132,7 +138,9 @@ impl HttpSink {
 async fn connect_any(addresses: &[SocketAddr]) -> std::io::Result<TcpStream> {
     let mut outcome = Err(std::io::ErrorKind::NotFound.into());
     for address in addresses {
-        outcome = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.unwrap_or_else(|timed_out| Err(timed_out.into()));
+        outcome = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+            .await
+            .unwrap_or_else(|timed_out| Err(timed_out.into()));
         if outcome.is_ok() {
             break;
         }
@@ -165,7 +173,11 @@ impl HttpConnection<'_> {
             }
             _ => format!("the endpoint returned {status}"),
         };
-        Err(Failure { fault, wait: retry_after(&headers).unwrap_or_default(), is_permanent: status == StatusCode::GONE })
+        Err(Failure {
+            fault,
+            wait: retry_after(&headers).unwrap_or_default(),
+            is_permanent: status == StatusCode::GONE,
+        })
     }
 
     async fn post(&mut self, event: &CloudEvent) -> anyhow::Result<(StatusCode, HeaderMap)> {

@@ -13,7 +13,7 @@ use tally_domain::{
     Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
 use tally_events::{Filter, Log, Position, Reader, Since};
-use tally_policy::{Bundle, Decision, ApprovalRequirement};
+use tally_policy::{ApprovalRequirement, Bundle, Decision};
 use tally_signer::evaluate::{self, ApprovalInput};
 use tally_signer::result::SignResult;
 
@@ -44,10 +44,14 @@ pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
     let (name, size) = (node.name(), node.sinks.outbox.log_end()?);
     let detail = match since {
         Since::Time(time) => return first_since(node, *time).map(Position::at),
-        Since::Cursor(issuer, _) if issuer != name => format!("the cursor belongs to {issuer}, but this node is {name}"),
+        Since::Cursor(issuer, _) if issuer != name => {
+            format!("the cursor belongs to {issuer}, but this node is {name}")
+        }
         Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
         Since::Cursor(..) => {
-            format!("the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp")
+            format!(
+                "the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp"
+            )
         }
     };
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))

@@ -1,6 +1,6 @@
 //! NATS JetStream: an event counts as delivered when the stream has acknowledged that it is stored.
 
-use super::publisher::{RESPONSE_TIMEOUT, Failure};
+use super::publisher::{Failure, RESPONSE_TIMEOUT};
 use super::settings::{self, read_secret};
 use crate::config::Sink;
 use anyhow::{Context as _, anyhow, ensure};
@@ -95,16 +95,26 @@ impl NatsSink {
             async move { if is_reconnect { std::future::pending().await } else { None } }
         });
         let connected = timeout(RESPONSE_TIMEOUT, options.connect(self.servers.clone())).await;
-        let connected = connected.map_err(|_| anyhow!("NATS does not answer within {} s", RESPONSE_TIMEOUT.as_secs()))?;
+        let connected =
+            connected.map_err(|_| anyhow!("NATS does not answer within {} s", RESPONSE_TIMEOUT.as_secs()))?;
         let client =
             connected.map_err(|error| anyhow!("cannot connect to NATS: {}", error.to_string().escape_debug()))?;
         was_connected.store(true, Ordering::Relaxed);
-        Ok(NatsConnection { sink: self, stream: ContextBuilder::new().timeout(RESPONSE_TIMEOUT).build(client.clone()), client })
+        Ok(NatsConnection {
+            sink: self,
+            stream: ContextBuilder::new().timeout(RESPONSE_TIMEOUT).build(client.clone()),
+            client,
+        })
     }
 
     /// `tally.events.acme.request.signed.v1`
     fn subject_of(&self, event: &CloudEvent) -> String {
-        format!("{}.{}.{}", self.subject, subject_segment(&event.audience), event.kind.type_name().trim_start_matches("tally."))
+        format!(
+            "{}.{}.{}",
+            self.subject,
+            subject_segment(&event.audience),
+            event.kind.type_name().trim_start_matches("tally.")
+        )
     }
 }
 
@@ -124,7 +134,11 @@ impl NatsConnection<'_> {
     }
 
     /// Sends all, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
-    pub(super) async fn send(&self, events: &[CloudEvent], mut on_stored: impl FnMut(&CloudEvent)) -> Result<(), Failure> {
+    pub(super) async fn send(
+        &self,
+        events: &[CloudEvent],
+        mut on_stored: impl FnMut(&CloudEvent),
+    ) -> Result<(), Failure> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);

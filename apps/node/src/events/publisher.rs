@@ -8,14 +8,14 @@ use super::settings::{Settings, Target};
 use super::{NodeLog, StartPosition, reader};
 use crate::approval::{find_pending, stored_approvals};
 use crate::disk::commit;
-use crate::node::sinks::{SinkProgress, RunningSink, SinkFailure};
+use crate::node::sinks::{RunningSink, SinkFailure, SinkProgress};
 use crate::node::{Node, fresh_rng, now};
 use crate::telemetry::metrics::names::{SINK_EVENTS, SINK_FAILURES};
 use anyhow::Context as _;
 use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::{SinkRow, WriteBatch, Write};
+use tally_domain::ports::store::{SinkRow, Write, WriteBatch};
 use tally_domain::{Reason, Refusal, UnixMillis};
 use tally_events::{CloudEvent, PAGE_ENTRIES, Position, Reader, retry};
 use tally_signer::approval::check_not_rejected;
@@ -81,7 +81,11 @@ pub(super) struct Publisher {
 
 impl Publisher {
     /// Starts the thread. First stores the position of a new sink, or of one whose `since` has changed.
-    pub(super) async fn start(node: Arc<Node>, settings: Settings, start_position: StartPosition) -> anyhow::Result<RunningSink> {
+    pub(super) async fn start(
+        node: Arc<Node>,
+        settings: Settings,
+        start_position: StartPosition,
+    ) -> anyhow::Result<RunningSink> {
         let Settings { name, kind, filter, since_text, target, .. } = settings;
         let outbox = &node.sinks.outbox;
         let stored = outbox.sink(&name)?;
@@ -108,7 +112,8 @@ impl Publisher {
         let (progress, progress_rx) = watch::channel(SinkProgress { name, kind, next, oldest: None, failure: None });
         let (stop, stopped) = watch::channel(false);
         let this = Self { reader: reader(&node, filter), node, saved: (row.clone(), Instant::now()), row, progress };
-        let thread = std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
+        let thread =
+            std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
         Ok(RunningSink { progress: progress_rx, stop, thread: thread.context("cannot start a thread")? })
     }
 
@@ -212,7 +217,10 @@ impl Publisher {
         let Some((tenant, request)) = event.pending_request() else { return true };
         let pending =
             find_pending(&self.node, tenant, request).and_then(|_| stored_approvals(&self.node, tenant, request));
-        pending.and_then(|decisions| check_not_rejected(&decisions)).err().is_none_or(|refusal| refusal.reason == Reason::Storage)
+        pending
+            .and_then(|decisions| check_not_rejected(&decisions))
+            .err()
+            .is_none_or(|refusal| refusal.reason == Reason::Storage)
     }
 
     fn delivered(&mut self, event: &CloudEvent) {

@@ -47,11 +47,15 @@ pub fn check(sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
 impl Settings {
     pub(super) fn read(sink: &Sink, node: &NodeName) -> anyhow::Result<Self> {
         let read = || {
-            let default_events = if sink.kind.is_chat() { vec![Kind::PendingApproval.word().to_owned()] } else { Vec::new() };
+            let default_events =
+                if sink.kind.is_chat() { vec![Kind::PendingApproval.word().to_owned()] } else { Vec::new() };
             let filter = Filter::new(sink.events.as_ref().unwrap_or(&default_events), &sink.tenants)?;
             let since = sink.since.as_deref().map(str::parse).transpose().context("`since`")?;
             if let Some(Since::Cursor(issuer, _)) = &since {
-                ensure!(issuer == node, "`since`: the cursor belongs to {issuer}, but this node is {node}; a timestamp works on every node");
+                ensure!(
+                    issuer == node,
+                    "`since`: the cursor belongs to {issuer}, but this node is {node}; a timestamp works on every node"
+                );
             }
             anyhow::Ok(Self {
                 name: sink.name.clone(),
@@ -94,13 +98,16 @@ pub fn read_secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>
     let opened = std::fs::File::open(file).with_context(unreadable)?;
     let is_private = opened.metadata().map(|file| crate::net::tls::is_private(file.mode(), file.uid()));
     let is_private = is_private.with_context(unreadable)?;
-    ensure!(is_private, "`{field}`: {display_path} holds a secret but others can read it; run: chmod 0400 {display_path}");
+    ensure!(
+        is_private,
+        "`{field}`: {display_path} holds a secret but others can read it; run: chmod 0400 {display_path}"
+    );
     let mut bytes = Zeroizing::new(Vec::with_capacity(SECRET_MAX_BYTES + 1));
     opened.take(SECRET_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
     ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {display_path} is too large for a secret; correct the path");
     // The original error would quote a byte of the secret.
-    let text =
-        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {display_path} is not valid text; save it as UTF-8"))?;
+    let text = tally_domain::text::read(&bytes)
+        .map_err(|_| anyhow!("`{field}`: {display_path} is not valid text; save it as UTF-8"))?;
     ensure!(!text.trim().is_empty(), "`{field}`: {display_path} is empty");
     Ok(Zeroizing::new(text.trim().to_owned()))
 }

@@ -95,7 +95,9 @@ pub async fn on_announcement(
     request: v1::AnnounceFreezeRequest,
 ) -> Result<(), Refusal> {
     let is_new = match (request.freeze, request.unfreeze) {
-        (Some(freeze), unfreeze) if unfreeze.is_empty() => store_freeze(node, &from, wire::signed_message_in(freeze)).await?,
+        (Some(freeze), unfreeze) if unfreeze.is_empty() => {
+            store_freeze(node, &from, wire::signed_message_in(freeze)).await?
+        }
         (None, unfreeze) if unfreeze.len() <= node.bundle().roster().max_nodes() => {
             store_unfreeze(node, &from, wire::unfreeze_in(unfreeze)).await?
         }
@@ -116,8 +118,11 @@ fn verification_failed() -> Refusal {
 pub async fn store_freeze(node: &Arc<Node>, from: &NodeName, statement: SignedMessage) -> Result<bool, Refusal> {
     // Accept earlier rosters, because a freeze outlives the machine that signed it. A peer gains nothing by forging
     // one, since it can freeze in its own name.
-    let (by, freeze) =
-        node.bundle().roster().verify_with_history(|then| Freeze::verify(&statement, then)).map_err(|_| verification_failed())?;
+    let (by, freeze) = node
+        .bundle()
+        .roster()
+        .verify_with_history(|then| Freeze::verify(&statement, then))
+        .map_err(|_| verification_failed())?;
     let frozen = SignedFreeze { by, freeze, message: statement };
     node.freezes.record_response(FreezeItem::Freeze(frozen.name()), from, PeerResponse::Stored);
     let _learning = node.freezes.write_lock().await;
@@ -134,7 +139,11 @@ pub async fn store_freeze(node: &Arc<Node>, from: &NodeName, statement: SignedMe
 }
 
 /// Stores an unfreeze signed by a majority of nodes. Returns whether it is new.
-pub async fn store_unfreeze(node: &Arc<Node>, from: &NodeName, certificate: UnfreezeCertificate) -> Result<bool, Refusal> {
+pub async fn store_unfreeze(
+    node: &Arc<Node>,
+    from: &NodeName,
+    certificate: UnfreezeCertificate,
+) -> Result<bool, Refusal> {
     let opened = node.vouchers.verify(node.bundle().roster(), from, &certificate.votes, |r| certificate.verify(r));
     let Some(unfreeze) = opened.map_err(|_| verification_failed())? else { return Ok(false) };
     node.freezes.record_response(FreezeItem::Unfreeze(unfreeze.intent), from, PeerResponse::Stored);

@@ -5,7 +5,7 @@
 
 use super::{check_backup_dir, record};
 use crate::node::Node;
-use tally_domain::ports::hsm::{HomeKey, HsmError, KekId, GeneratedKek, ObjectId, RecoverableKey, VaultKey};
+use tally_domain::ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
 use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy};
 use tally_domain::{HsmScheme, PublicKey, Reason, Refusal};
 use tally_recovery::RecoveryKey;

@@ -8,21 +8,21 @@ use crate::node::{Node, now};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use tally_audit::event::{HsmKeyRestored, EventBody};
+use tally_audit::event::{EventBody, HsmKeyRestored};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::{HomeKey, KekId, KeyCheckValue};
 use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
-use tally_domain::ports::store::{StateSyncWrite, HsmKeyRow, WriteBatch, Write};
+use tally_domain::ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, SecretBytes, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Kind, Decryptor, RecoveryError};
+use tally_recovery::{Decryptor, Kind, RecoveryError};
 
 /// Pages between two progress messages: a few seconds of work.
 const PROGRESS_PAGES: usize = 100;
 
-const OLDER_BACKUP_ADVICE: &str =
-    "restoring it may bring back data that has since been deleted. Use the newest backup directory; if there is none, add --restore-older";
+const OLDER_BACKUP_ADVICE: &str = "restoring it may bring back data that has since been deleted. Use the newest \
+     backup directory; if there is none, add --restore-older";
 
 /// Test message, signed with a restored key. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/backup-probe";
@@ -61,8 +61,8 @@ pub fn check_finished(node: &Node) -> anyhow::Result<()> {
     }
 }
 
-/// Restores each key that former machines backed up, and returns the outcome for each. `allow_older` permits a backup that
-/// may not be the newest.
+/// Restores each key that former machines backed up, and returns the outcome for each. `allow_older` permits a backup
+/// that may not be the newest.
 ///
 /// # Errors
 /// When a manifest is forged or outdated; nothing is restored then.
@@ -77,7 +77,8 @@ pub async fn restore_all(
     let newest_at = newest_manifest(&this, files);
     if let Some(own) = node.backups.target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
         let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Manifest.as_str()));
-        let own_manifests: Vec<_> = names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
+        let own_manifests: Vec<_> =
+            names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
         ensure!(
             newest_manifest(&this, &own_manifests) <= newest_at,
             "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
@@ -98,7 +99,8 @@ pub async fn restore_all(
             (Source::Own, _) => rekey(node, opener, &name, "its newest backup is this machine's own").await,
             (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
             (Source::Skipping(_), None) if !allow_older => Err(anyhow!(
-                "this backup may be outdated, because a later machine of this node left no backup: {OLDER_BACKUP_ADVICE}"
+                "this backup may be outdated, because a later machine of this node left no backup: \
+                 {OLDER_BACKUP_ADVICE}"
             )),
             (Source::Former(from) | Source::Skipping(from), row) => {
                 restore_key(node, &reader, &name, from, row.map(|row| row.file)).await
@@ -111,7 +113,8 @@ pub async fn restore_all(
 
 /// The time of the newest manifest from a machine other than `this`, or 0 if there is none.
 pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMillis {
-    let manifests = files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
+    let manifests =
+        files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
     manifests.map(|stored| stored.created_at).max().unwrap_or(UnixMillis(0))
 }
 
@@ -262,11 +265,21 @@ async fn install(
 }
 
 /// Installs the keys in the HSMs, then stores everything except the cards.
-async fn begin(node: &Node, opener: &dyn Decryptor, key: &KeyFile, from: Former, mut batch: WriteBatch) -> anyhow::Result<()> {
+async fn begin(
+    node: &Node,
+    opener: &dyn Decryptor,
+    key: &KeyFile,
+    from: Former,
+    mut batch: WriteBatch,
+) -> anyhow::Result<()> {
     let Former { file, newest_at, .. } = from;
     let (image, transfers) = install(node, opener, key, |_| true).await?;
     let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
-    batch.log_entries.push(node.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored { key: name.clone(), file, versions })));
+    batch.log_entries.push(node.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
+        key: name.clone(),
+        file,
+        versions,
+    })));
     batch.writes.push(BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, transfers }.into());
     Ok(commit(node, batch).await?)
 }
@@ -297,15 +310,14 @@ async fn install_in_hsms(
             ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
             return Ok(Some((id, transfer)));
         }
-        (HomeKey::Vault(key), Some(transfer)) => node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?,
+        (HomeKey::Vault(key), Some(transfer)) => {
+            node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?
+        }
         (HomeKey::Signing(id, scheme), _) => {
             let probe = Digest::of(PROBE).0;
             let signature = node.hsm.sign(id, scheme, probe.to_vec()).await?;
             let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
-            ensure!(
-                verifies,
-                "a test signature by the key restored to the HSM does not match the recorded public key"
-            );
+            ensure!(verifies, "a test signature by the key restored to the HSM does not match the recorded public key");
         }
         (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}
     }

@@ -2,7 +2,7 @@
 //! obsolete files.
 
 use super::writer::BackupWriter;
-use crate::node::backups::{BackupItem, ObsoleteBackup, BackupItemState, StoredBackup};
+use crate::node::backups::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
 use crate::node::now;
 use crate::node::vaults::Vaults;
 use std::collections::HashSet;
@@ -15,7 +15,8 @@ use tally_recovery::{Kind, RecoveryError};
 /// The lag from which a key counts as not backed up: many rounds, so that a burst of writes raises no alarm.
 const LAG_MAX_MS: u64 = 30_000;
 
-const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate everything that depends on this key, and retire this one";
+const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
+     everything that depends on this key, and retire this one";
 
 /// Publishes the backup task's current state to the node's status.
 pub(super) fn report(writer: &BackupWriter) {
@@ -60,22 +61,25 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) 
             _ if former.iter().any(|stored| stored.label.name == name.as_str()) => {
                 missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
             }
-            Kind::HsmSigningKey => {
-                BackupItemState::NotExportable { reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}") }
-            }
+            Kind::HsmSigningKey => BackupItemState::NotExportable {
+                reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}"),
+            },
             _ => missing("it is not on this machine, nor in the backup directory"),
         };
     };
     if let Err(RecoveryError::FormerKey { needed }) = &complete.recovery_key_check {
         return missing(&format!(
-            "some of its keys can be decrypted only with the former recovery key {needed}: run `tallyd --restore` with a grant for that key. If that key is lost: {}",
+            "some of its keys can be decrypted only with the former recovery key {needed}: run `tallyd --restore` \
+             with a grant for that key. If that key is lost: {}",
             rotation_advice(writer, record).1
         ));
     }
     if !complete.without_copy.is_empty() {
         let (rotates, advice) = rotation_advice(writer, record);
-        let reason =
-            format!("no copy of {}, made before the recovery key was configured: {advice}", complete.without_copy.join(", "));
+        let reason = format!(
+            "no copy of {}, made before the recovery key was configured: {advice}",
+            complete.without_copy.join(", ")
+        );
         return if rotates { BackupItemState::Missing { reason } } else { BackupItemState::NotExportable { reason } };
     }
     match complete.complete_at {
@@ -93,7 +97,8 @@ fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, Strin
         (_, Some((_, true))) => (true, format!("`tally domain rotate {name} --shred`")),
         (_, Some((_, false))) => (
             false,
-            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens".into(),
+            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens"
+                .into(),
         ),
         (_, None) => (false, SUCCESSOR_ADVICE.into()),
     }
@@ -106,17 +111,22 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
         return Vec::new();
     }
     let key = writer.node.backups.key_id().map(|key| key.to_string());
-    let drill = writer.node.backups.inventory().drill.1.as_ref().map(|drill| (drill.outcome, drill.recovery_key.clone()));
+    let drill =
+        writer.node.backups.inventory().drill.1.as_ref().map(|drill| (drill.outcome, drill.recovery_key.clone()));
     let is_drilled = drill == key.map(|key| (Outcome::Passed, key));
     // A restore from an older copy does not replace the newest backup.
     let newest = super::restore::newest_manifest(&writer.machine, former);
     let restores = writer.node.vaults.store.restores().unwrap_or_default().into_iter();
-    let from_newest: HashSet<KeyName> = restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
+    let from_newest: HashSet<KeyName> =
+        restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
     let is_replaced = |stored: &StoredBackup| {
         let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
         // A grant for copies under a former recovery key is made from the files under that key.
         let same_key = Some(stored.recovery_key) == writer.node.backups.key_id();
-        let complete = writer.complete.get(&name).filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
+        let complete = writer
+            .complete
+            .get(&name)
+            .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
         let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
         let is_saved = writer.fault.is_none() && complete.is_some_and(|complete| complete.complete_at.is_some());
         is_saved || writer.node.retirements.get(&name).is_some()
@@ -124,8 +134,11 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
     let all_replaced = former.iter().filter(|stored| stored.label.kind != Kind::Manifest).all(is_replaced);
     let obsolete = |stored: &StoredBackup| {
         let may_destroy = if stored.label.kind == Kind::Manifest { all_replaced } else { is_replaced(stored) };
-        let reason =
-            if writer.machine.matches_label(&stored.label) { "under a former recovery key" } else { "of a former machine" };
+        let reason = if writer.machine.matches_label(&stored.label) {
+            "under a former recovery key"
+        } else {
+            "of a former machine"
+        };
         let keep = (!may_destroy).then(|| {
             "this machine has no complete backup that replaces it, or no drill has verified its new recovery key".into()
         });

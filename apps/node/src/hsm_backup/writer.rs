@@ -6,8 +6,8 @@ use crate::backup;
 use crate::node::backups::StoredBackup;
 use crate::node::hsm_backups::Waiter;
 use crate::node::{Node, fresh_rng, now};
-use crate::timings::{Task, timings};
 use crate::telemetry::metrics::names;
+use crate::timings::{Task, timings};
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -150,7 +150,8 @@ impl BackupWriter {
         let of_keys = self.own_files().filter(|stored| !matches!(stored.label.kind, Kind::Manifest | Kind::Cards));
         let mut generation = of_keys.map(|stored| stored.label.version).max().unwrap_or(0);
         if let Some(stored) = manifest {
-            let file = backup::with_backup_dir(&self.node, move |_, target| Ok(target.backup_dir.read(&stored.file)?)).await?;
+            let file =
+                backup::with_backup_dir(&self.node, move |_, target| Ok(target.backup_dir.read(&stored.file)?)).await?;
             generation = generation.max(Manifest::verify(&file).map_or(0, |(_, manifest)| manifest.generation));
         }
         ensure!(
@@ -199,13 +200,18 @@ impl BackupWriter {
     async fn write_key(&mut self, image: KeyImage, changes: u64) -> anyhow::Result<(SavedFile, CompleteBackup)> {
         let record = HsmKeyRecord::from_bytes(&image.record)?;
         let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
-        let (generation, recovery_key) = (self.generation().await?, self.node.backups.key_id().context("no recovery key")?);
+        let (generation, recovery_key) =
+            (self.generation().await?, self.node.backups.key_id().context("no recovery key")?);
         let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
-        let (without_copy, recovery_key_check) = (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
+        let (without_copy, recovery_key_check) =
+            (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
         let digest = backup::store(&self.node, draft).await?.digest;
         let files = image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([digest]).collect();
         let complete_at = self.complete.get(&record.name).and_then(|before| before.complete_at);
-        Ok((SavedFile { digest, changes }, CompleteBackup { files, copies, without_copy, recovery_key_check, complete_at }))
+        Ok((
+            SavedFile { digest, changes },
+            CompleteBackup { files, copies, without_copy, recovery_key_check, complete_at },
+        ))
     }
 
     /// The generation number of the next manifest. It is stored before any file uses it, so a file with a higher number
@@ -222,7 +228,8 @@ impl BackupWriter {
     /// Writes the manifest, unless the backup directory already has the current one.
     async fn publish(&mut self, present: &HashSet<Digest>) -> anyhow::Result<()> {
         let keys: BTreeMap<_, _> = self.tracked.iter().filter_map(|key| Some((key.name.clone(), key.file?))).collect();
-        let is_present = self.published.as_ref().is_some_and(|(file, listed)| present.contains(file) && *listed == keys);
+        let is_present =
+            self.published.as_ref().is_some_and(|(file, listed)| present.contains(file) && *listed == keys);
         if is_present || self.tracked.is_empty() {
             return Ok(());
         }
@@ -256,7 +263,8 @@ impl BackupWriter {
         let is_replaced = |stored: &StoredBackup| {
             let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.behind.contains(name));
             let complete = name.and_then(|name| self.complete.get(&name));
-            stored.label.kind != Kind::Manifest && complete.is_some_and(|complete| !complete.files.contains(&stored.digest))
+            stored.label.kind != Kind::Manifest
+                && complete.is_some_and(|complete| !complete.files.contains(&stored.digest))
         };
         let replaced: Vec<StoredBackup> = self.own_files().filter(is_replaced).take(DISCARDED_MAX).collect();
         let more = replaced.len() == DISCARDED_MAX;

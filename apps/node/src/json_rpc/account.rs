@@ -15,7 +15,9 @@ pub struct Account {
 
 /// The configured accounts that exist and have an address, in the order of the configuration.
 pub fn all(node: &Node, configured: &[config::Account]) -> Vec<Account> {
-    let account = |configured: &config::Account| Some(Account { address: address(node, configured)?, configured: configured.clone() });
+    let account = |configured: &config::Account| {
+        Some(Account { address: address(node, configured)?, configured: configured.clone() })
+    };
     configured.iter().filter_map(account).collect()
 }
 

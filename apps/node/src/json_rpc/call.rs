@@ -100,9 +100,11 @@ fn transaction(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
         [only] => Some(*only),
         _ => None,
     };
-    let request = TransactionRequest::from_value(tx, only).map_err(|e| RpcError::invalid_params(format!("Transaction: {e}.")))?;
+    let request =
+        TransactionRequest::from_value(tx, only).map_err(|e| RpcError::invalid_params(format!("Transaction: {e}.")))?;
     let chain = request.fields.chain_id;
-    let from = request.from.ok_or_else(|| RpcError::invalid_params("Transaction: `from` is missing: name the account."))?;
+    let from =
+        request.from.ok_or_else(|| RpcError::invalid_params("Transaction: `from` is missing: name the account."))?;
     check_chain(&format!("eip155:{chain}"), chains)?;
     Ok(Call::Transaction { from, request: Box::new(request) })
 }
@@ -113,8 +115,8 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     };
     if signer.is_array() {
         // MetaMask's `eth_signTypedData` of 2017 reverses the parameters and has no domain.
-        let advice = "The legacy form of typed data (a list before the account) is not supported, because its signature is valid for every contract. Pass the \
-                    account, and typed data with a domain (EIP-712).";
+        let advice = "The legacy form of typed data (a list before the account) is not supported, because its \
+             signature is valid for every contract. Pass the account, and typed data with a domain (EIP-712).";
         return Err(RpcError::invalid_params(advice));
     }
     let signer = account(&signer, chains)?;
@@ -127,7 +129,8 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
         }
         _ => return Err(RpcError::invalid_params("Typed data must be a JSON object, or a string that contains one.")),
     };
-    let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| RpcError::invalid_params(format!("Typed data: {e}.")))?;
+    let chain =
+        chain_of(PayloadKind::TypedData, &json).map_err(|e| RpcError::invalid_params(format!("Typed data: {e}.")))?;
     if !chain.is_empty() {
         check_chain(&chain, chains)?;
     }
@@ -163,12 +166,15 @@ fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
 fn personal_message(signer: &Value, message: &str, chains: &[u64]) -> Result<Call, RpcError> {
     let signer = account(signer, chains)?;
     let message = message.strip_prefix("0x").and_then(|digits| hex::decode(digits).ok());
-    let message = message.ok_or_else(|| RpcError::invalid_params("The message must be `0x` followed by hex digits, two for each byte."))?;
+    let message = message.ok_or_else(|| {
+        RpcError::invalid_params("The message must be `0x` followed by hex digits, two for each byte.")
+    })?;
     Ok(Call::Message { signer, message: OffChainMessage::Personal(message) })
 }
 
 fn account(value: &Value, chains: &[u64]) -> Result<[u8; 20], RpcError> {
-    let text = value.as_str().ok_or_else(|| RpcError::invalid_params("The account must be an address, given as a string."))?;
+    let text =
+        value.as_str().ok_or_else(|| RpcError::invalid_params("The account must be an address, given as a string."))?;
     parse_evm_address_on(chains, text).map_err(|e| RpcError::invalid_params(format!("The account: {e}.")))
 }
 
@@ -177,7 +183,8 @@ fn check_chain(chain: &str, chains: &[u64]) -> Result<(), RpcError> {
         return Ok(());
     }
     let ids: Vec<_> = chains.iter().map(u64::to_string).collect();
-    let advice = format!("The request is for chain {chain}, but this endpoint signs only for chain ids {}.", ids.join(", "));
+    let advice =
+        format!("The request is for chain {chain}, but this endpoint signs only for chain ids {}.", ids.join(", "));
     Err(RpcError::invalid_params(advice))
 }
 
@@ -269,7 +276,10 @@ mod tests {
             assert_eq!(read("personal_sign", password).unwrap(), Call::Message { signer, message: personal_message });
         }
         let personal_message = OffChainMessage::Personal(b"hi".to_vec());
-        assert_eq!(read("eth_sign", json!([A, "0x6869"])).unwrap(), Call::Message { signer, message: personal_message });
+        assert_eq!(
+            read("eth_sign", json!([A, "0x6869"])).unwrap(),
+            Call::Message { signer, message: personal_message }
+        );
         let data = json!({
             "types": { "EIP712Domain": [{ "name": "name", "type": "string" }], "Berth": [{ "name": "number", "type": "uint8" }] },
             "primaryType": "Berth", "domain": { "name": "Kade" }, "message": { "number": 4 },

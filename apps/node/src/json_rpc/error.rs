@@ -53,8 +53,8 @@ impl RpcError {
         Self::malformed(
             METHOD_NOT_FOUND,
             &format!(
-                "There is no method `{name}`: this endpoint only signs. It supports {}; use a blockchain node for anything \
-                 else.",
+                "There is no method `{name}`: this endpoint only signs. It supports {}; use a blockchain node for \
+                 anything else.",
                 METHODS.join(", ")
             ),
         )

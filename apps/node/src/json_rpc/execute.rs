@@ -50,7 +50,12 @@ pub struct CallContext<'a> {
 }
 
 /// Executes a call and returns its result.
-pub async fn execute(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: TransactionFormat, call: &mut RpcCall) -> Result<Value, RpcError> {
+pub async fn execute(
+    endpoint: &Arc<Endpoint>,
+    context: CallContext<'_>,
+    form: TransactionFormat,
+    call: &mut RpcCall,
+) -> Result<Value, RpcError> {
     let params = std::mem::take(&mut call.params);
     match Call::read(&call.method, params, &endpoint.config.chains)? {
         Call::Accounts => {
@@ -75,7 +80,12 @@ pub async fn execute(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: T
     }
 }
 
-fn transaction(request: &TransactionRequest, account: &Account, signed: &v1::SignResponse, form: TransactionFormat) -> Value {
+fn transaction(
+    request: &TransactionRequest,
+    account: &Account,
+    signed: &v1::SignResponse,
+    form: TransactionFormat,
+) -> Value {
     let raw = format!("0x{}", hex::encode(&signed.signed_payload));
     match (form, &signed.signature) {
         (TransactionFormat::Geth, Some(signature)) => {

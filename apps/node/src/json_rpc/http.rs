@@ -1,8 +1,8 @@
 //! The HTTP layer of JSON-RPC: one POST with one body, limited in size and time.
 
-use super::execute::{TransactionFormat, CallContext, execute};
 use super::call::label;
 use super::error::RpcError;
+use super::execute::{CallContext, TransactionFormat, execute};
 use super::message::{Body, Item, response as answer_to};
 use super::{Caller, Endpoint};
 use crate::telemetry::metrics::names;
@@ -89,7 +89,12 @@ fn client(endpoint: &Endpoint, caller: &Caller) -> Result<RosterClient, Refusal>
     if client.id == endpoint.config.client { Ok(client.clone()) } else { Err(Reason::Acl.into()) }
 }
 
-async fn responses(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: TransactionFormat, body: &[u8]) -> Option<Value> {
+async fn responses(
+    endpoint: &Arc<Endpoint>,
+    context: CallContext<'_>,
+    form: TransactionFormat,
+    body: &[u8],
+) -> Option<Value> {
     match Body::read(body) {
         Body::One(item) => handle_item(endpoint, context, form, item).await,
         Body::Batch(items) => {
@@ -102,7 +107,12 @@ async fn responses(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: Tra
     }
 }
 
-async fn handle_item(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: TransactionFormat, item: Item) -> Option<Value> {
+async fn handle_item(
+    endpoint: &Arc<Endpoint>,
+    context: CallContext<'_>,
+    form: TransactionFormat,
+    item: Item,
+) -> Option<Value> {
     let begin = Instant::now();
     let (method, outcome_label, response) = match item {
         Item::Notification => return None,

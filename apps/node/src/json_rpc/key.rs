@@ -19,7 +19,8 @@ pub fn read(path: &Path) -> anyhow::Result<SigningKey> {
     if path.metadata().with_context(|| format!("cannot read {display_path}"))?.len() > FILE_MAX_BYTES {
         bail!("{display_path} is too large for an intent key");
     }
-    let text = Zeroizing::new(std::fs::read(path).with_context(|| format!("cannot read the intent key {display_path}"))?);
+    let text =
+        Zeroizing::new(std::fs::read(path).with_context(|| format!("cannot read the intent key {display_path}"))?);
     SigningKey::from_line(&text)
         .with_context(|| format!("{display_path} must hold one line: `ed25519:` or `p256:` and 64 hex digits"))
 }

@@ -63,7 +63,9 @@ impl Body {
         match read_json(&text, calls_at) {
             Err(cause) => invalid_body(RpcError::not_json(cause)),
             Ok(Value::Array(calls)) if calls.is_empty() || calls.len() > BATCH_MAX => {
-                invalid_body(RpcError::invalid_request(&format!("A batch must have 1 to {BATCH_MAX} calls; split a larger one into several batches.")))
+                invalid_body(RpcError::invalid_request(&format!(
+                    "A batch must have 1 to {BATCH_MAX} calls; split a larger one into several batches."
+                )))
             }
             Ok(Value::Array(calls)) => Self::Batch(calls.into_iter().map(Item::read).collect()),
             Ok(call) => Self::One(Item::read(call)),

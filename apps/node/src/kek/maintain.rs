@@ -60,7 +60,9 @@ impl KekMaintenance {
             let Some(transfer) = node.keks.untransferred(unfrozen) else { break };
             let (kek, version) = (transfer.kek.clone(), transfer.version.number);
             match copy_to_standby(node, transfer).await {
-                Ok(()) if self.transfers.record_success() => tracing::info!("the standby HSM accepts KEK versions again"),
+                Ok(()) if self.transfers.record_success() => {
+                    tracing::info!("the standby HSM accepts KEK versions again")
+                }
                 Ok(()) => {}
                 Err(error) => {
                     if self.transfers.record_failure(&error.to_string(), Instant::now()) {
@@ -95,7 +97,12 @@ async fn destroy_version(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -
 }
 
 /// Stores an event of a version and returns the new version, or the old one if the event does not apply to it.
-async fn apply_event(node: &Arc<Node>, kek: &KeyName, version: KekVersion, event: KekEvent) -> Result<KekVersion, Refusal> {
+async fn apply_event(
+    node: &Arc<Node>,
+    kek: &KeyName,
+    version: KekVersion,
+    event: KekEvent,
+) -> Result<KekVersion, Refusal> {
     let Some((batch, next)) = destroy_batch(kek, &version, event, &node.boot, now()) else { return Ok(version) };
     commit(node, batch).await?;
     node.keks.put(kek, next, None);

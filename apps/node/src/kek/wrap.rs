@@ -4,8 +4,8 @@
 use crate::disk::commit;
 use crate::hsm_backup;
 use crate::kek::with_kek;
-use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::node::{Node, now};
+use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::wire::reply;
 use prost::Message as _;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub async fn call(call: Call, action: Action, attached: AttachedData) -> Result<
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
     let request = call.verify(action).await?;
-    pipeline::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?)).await
+    pipeline::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?))
+        .await
 }
 
 fn admit(node: &Node, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
@@ -62,7 +63,10 @@ impl Work for Wrap {
     ) -> Result<Self::Response, Refusal> {
         let kek = started.intent().key.clone();
         let (job, in_progress) = started.into_job();
-        if let Job::Generate { params: under, .. } | Job::Encrypt { params: under, .. } | Job::Reencrypt { to: under, .. } = &job {
+        if let Job::Generate { params: under, .. }
+        | Job::Encrypt { params: under, .. }
+        | Job::Reencrypt { to: under, .. } = &job
+        {
             hsm_backup::wait_until_verified(node, &kek, under.kek).await?;
         }
         let Output { sealed, plaintext } = call_hsm(node, job).await?;

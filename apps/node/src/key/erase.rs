@@ -12,7 +12,7 @@ use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{RetirementState, RetirementVote, key_digest};
 use tally_domain::ports::hsm::{HsmError, SealingKeyId};
-use tally_domain::ports::store::{RetirementWrite, WriteBatch, Write};
+use tally_domain::ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_domain::{HsmKeyRecord, KeyName, Reason, Refusal};
 use tally_proto::v1;
 
@@ -47,19 +47,25 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     let Some(retired) = due() else { return Ok(()) };
     // Verify the quorum certificate again. It may come from disk, and editing a row must not be enough to destroy a
     // key.
-    let vote = node.bundle().roster().verify_with_history(|then| retired.certificate.verify(then)).map_err(|_| Reason::Tampered)?;
+    let vote = node
+        .bundle()
+        .roster()
+        .verify_with_history(|then| retired.certificate.verify(then))
+        .map_err(|_| Reason::Tampered)?;
     let record = match own_record(node, &vote)? {
         Some(record) => record,
         None => fetch_record(node, &vote).await.ok_or(Reason::KeyNotFound)?,
     };
-    let batch = |write, entries| WriteBatch { writes: vec![Write::Retirement(key.clone(), write)], log_entries: entries };
+    let batch =
+        |write, entries| WriteBatch { writes: vec![Write::Retirement(key.clone(), write)], log_entries: entries };
     // The store rejects this write during a freeze, which also protects the key in the HSM.
     commit(node, batch(RetirementWrite::EraseShare, Vec::new())).await?;
     destroy_in_hsm(node, &record).await?;
     super::shares::cleanup::erase_old(node, key).await?;
     let store = node.vaults.store.clone();
     tokio::task::spawn_blocking(move || store.purge_wal()).await.map_err(|_| Reason::Bug)??;
-    commit(node, batch(RetirementWrite::Erased, vec![node.log_entry(EventBody::KeyErased { key: key.clone() })])).await?;
+    commit(node, batch(RetirementWrite::Erased, vec![node.log_entry(EventBody::KeyErased { key: key.clone() })]))
+        .await?;
     tracing::warn!(%key, "this node has erased its material of the key");
     node.retirements.put(RetiredKey { state: RetirementState::Destroyed, ..RetiredKey::clone(&retired) });
     Ok(())

@@ -5,10 +5,10 @@ use crate::disk::commit;
 use crate::hsm_backup;
 use crate::kek;
 use crate::key::names;
-use crate::pipeline::{self, Admitted, Request, RunningRequest, Work, majority};
 use crate::log::history;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
+use crate::pipeline::{self, Admitted, Request, RunningRequest, Work, majority};
 use crate::vault;
 use crate::wire::reply;
 use std::sync::Arc;
@@ -90,7 +90,10 @@ impl Work for CreateHsmKey {
 }
 
 /// Generates the key in the HSM and records its name on this node.
-async fn generate_and_register(node: &Arc<Node>, started: &ClearedPermit<RequestedKey>) -> Result<HsmKeyRecord, Refusal> {
+async fn generate_and_register(
+    node: &Arc<Node>,
+    started: &ClearedPermit<RequestedKey>,
+) -> Result<HsmKeyRecord, Refusal> {
     match started.operation() {
         RequestedKey::Signing(spec) => {
             let public_key = signing_key(node, started.object(), spec.scheme).await?;
@@ -140,14 +143,24 @@ async fn signing_key(node: &Arc<Node>, id: ObjectId, scheme: HsmScheme) -> Resul
 }
 
 /// Collects signed messages from a majority of nodes, including this one, that the name belongs to this key.
-async fn certify(node: &Arc<Node>, opened: &VerifiedIntent, record: &HsmKeyRecord) -> Result<HsmKeyCertificate, Refusal> {
+async fn certify(
+    node: &Arc<Node>,
+    opened: &VerifiedIntent,
+    record: &HsmKeyRecord,
+) -> Result<HsmKeyCertificate, Refusal> {
     let own = record.sign(node.boot.key(), node.boot.cert());
     let announcement = &names::request(opened.envelope(), std::slice::from_ref(&own));
     let request_vote = |peer| async move {
-        Ok(node.peers.call_with_probe(&peer, |mut p| async move { p.announce_key(announcement.clone()).await }).await?.statement)
+        Ok(node
+            .peers
+            .call_with_probe(&peer, |mut p| async move { p.announce_key(announcement.clone()).await })
+            .await?
+            .statement)
     };
     let statements = majority::collect(node, own, request_vote, |statement, roster| {
-        HsmKeyRecord::verify(statement, roster).ok().and_then(|(by, peer_record)| (peer_record == *record).then_some(by))
+        HsmKeyRecord::verify(statement, roster)
+            .ok()
+            .and_then(|(by, peer_record)| (peer_record == *record).then_some(by))
     });
     statements.await.map(|statements| HsmKeyCertificate { signed_records: statements }).map_err(|minority| {
         let mut refusals = minority.refusals.into_iter().map(|(_, refusal)| refusal);

@@ -2,9 +2,9 @@
 
 use crate::bundle;
 use crate::key;
-use crate::pipeline::{self, Request};
 use crate::net::deadline;
 use crate::node::Node;
+use crate::pipeline::{self, Request};
 use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;

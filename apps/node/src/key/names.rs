@@ -55,7 +55,10 @@ pub async fn on_announcement(
         1 => None,
         _ => Some(HsmKeyCertificate { signed_records: statements }),
     };
-    if certificate.as_ref().is_some_and(|c| roster.verify_with_history(|then| c.verify(then)).ok().as_ref() != Some(&record)) {
+    if certificate
+        .as_ref()
+        .is_some_and(|c| roster.verify_with_history(|then| c.verify(then)).ok().as_ref() != Some(&record))
+    {
         return Err(bad());
     }
     let held = assign_name(node, &opened, &record, origin).await?;
@@ -94,7 +97,8 @@ async fn assign_name(
 pub async fn gossip_names(node: &Arc<Node>) {
     let own = node.hsm_keys.all().into_iter().filter(|held| held.record.home == *node.name());
     let unacknowledged = |held: &HsmKeyEntry| {
-        held.certificate.is_some() && reachable(node).any(|peer| !node.hsm_keys.has_acknowledged(&held.record.name, &peer))
+        held.certificate.is_some()
+            && reachable(node).any(|peer| !node.hsm_keys.has_acknowledged(&held.record.name, &peer))
     };
     for held in own.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
         announce(node, &held).await;
@@ -108,7 +112,8 @@ pub async fn announce(node: &Arc<Node>, held: &HsmKeyEntry) {
         Ok(intent) => request(&intent, &home_first(node, held, certificate)),
         Err(refusal) => return tracing::error!(key = %name, %refusal, "the key cannot be announced"),
     };
-    let unacknowledged: Vec<NodeName> = reachable(node).filter(|peer| !node.hsm_keys.has_acknowledged(name, peer)).collect();
+    let unacknowledged: Vec<NodeName> =
+        reachable(node).filter(|peer| !node.hsm_keys.has_acknowledged(name, peer)).collect();
     for peer in unacknowledged {
         let request = request.clone();
         match node.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {

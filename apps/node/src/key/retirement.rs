@@ -6,9 +6,9 @@ use crate::approval::{cancel, stored_approvals};
 use crate::bundle;
 use crate::disk::commit;
 use crate::freeze;
-use crate::pipeline::{self, Admitted, Call, Request, RunningRequest, ActionLock, Work, majority};
 use crate::node::{Node, now};
-use crate::peers::retirements::{certificate_in, certificate_out, receive, own_record};
+use crate::peers::retirements::{certificate_in, certificate_out, own_record, receive};
+use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority};
 use crate::request;
 use crate::wire;
 use futures_util::future::join_all;
@@ -16,14 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyState;
-use tally_domain::key::end::{RetirementState, KeyRetirement, RetirementCertificate, RetirementVote};
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::reason::Cause;
 use tally_domain::{Edition, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, check_sign_times};
 use tally_signer::approval::{ApprovalQuery, check_not_rejected};
-use tally_signer::retirement::{RetirementRequest, admit_retirement};
 use tally_signer::request::ClearedPermit;
+use tally_signer::retirement::{RetirementRequest, admit_retirement};
 
 /// Retires or destroys a key for a client. If the operation is already certified, only completes it on the nodes that
 /// are behind.
@@ -67,7 +67,8 @@ fn check_still_valid(node: &Node, opened: &VerifiedIntent) -> Result<(), Refusal
 
 fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
     let (name, freezes) = (opened.intent().key.clone(), node.freezes.ledger());
-    let permit = node.with_key(&name, |key| admit_retirement(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
+    let permit =
+        node.with_key(&name, |key| admit_retirement(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
     // The name of a pending key may still be assigned to a different key record.
     let state = node.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(node.keys.get(&name)?.state));
     if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
@@ -94,7 +95,12 @@ impl Work for Certify {
         Ok(Some(String::new()))
     }
 
-    async fn work(self, node: &Arc<Node>, started: ClearedPermit<RetirementRequest>, running: &RunningRequest) -> Result<String, Refusal> {
+    async fn work(
+        self,
+        node: &Arc<Node>,
+        started: ClearedPermit<RetirementRequest>,
+        running: &RunningRequest,
+    ) -> Result<String, Refusal> {
         let (own, vote) = (cast(node, &started).await?, started.vote());
         let proposal = &v1::ProposeKeyEndRequest {
             intent: Some(wire::envelope_out(started.verified().envelope())),
@@ -104,7 +110,11 @@ impl Work for Certify {
         };
         let request_vote = |peer| async move {
             check_updated(node, &peer)?;
-            Ok(node.peers.call_with_probe(&peer, |mut p| async move { p.propose_key_end(proposal.clone()).await }).await?.vote)
+            Ok(node
+                .peers
+                .call_with_probe(&peer, |mut p| async move { p.propose_key_end(proposal.clone()).await })
+                .await?
+                .vote)
         };
         let votes = majority::collect(node, own, request_vote, |statement, roster| {
             RetirementVote::verify(statement, roster).ok().and_then(|(by, peer_vote)| (peer_vote == vote).then_some(by))

@@ -2,14 +2,14 @@
 //! each participant's side, and `after` cleans up after the switch to a new epoch.
 
 pub mod cleanup;
-pub mod request_ids;
 pub mod member;
 pub mod repair;
+pub mod request_ids;
 
 use super::sync_key;
-use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
+use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::request::stored_result;
 use crate::sign::drive::{FailedSession, deliver};
 use crate::wire;
@@ -32,7 +32,7 @@ use tally_signer::admit::VerifiedIntent;
 use tally_signer::request::ClearedPermit;
 use tally_signer::session::SessionError;
 use tally_signer::shares::plan::{NextAction, Proposal, Report};
-use tally_signer::shares::switch::{SignedEpochVote, CertifiedEpoch};
+use tally_signer::shares::switch::{CertifiedEpoch, SignedEpochVote};
 use tally_signer::shares::{ChangeShares, admit_change, check_epoch, check_in_effect};
 
 /// Maximum attempts in one call. Two leaders that block each other both retry after a random pause, which is long
@@ -101,7 +101,8 @@ impl Work for Change {
                 Err(failed) => failed,
             };
             // A dealer that is being removed from the key's holders must not be able to block the change.
-            let leaving: Vec<_> = left_out.into_iter().filter(|peer| !permit.operation().holders().contains(peer)).collect();
+            let leaving: Vec<_> =
+                left_out.into_iter().filter(|peer| !permit.operation().holders().contains(peer)).collect();
             let is_retryable =
                 matches!(refusal.reason, Reason::KeyChanging | Reason::SessionAborted) || !leaving.is_empty();
             if !is_retryable || tries.next().is_none() {
@@ -127,7 +128,10 @@ impl Change {
     ) -> Result<v1::ChangeSharesResponse, FailedSession> {
         let (key, request) = (&permit.intent().key, Some(permit.intent().request_id));
         let mut reports = epochs::reports(node, node.peers.by_reachability(), key, request).await;
-        check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, permit.operation().from().epoch)?;
+        check_epoch(
+            &node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record,
+            permit.operation().from().epoch,
+        )?;
         let voters = reports.keys().cloned().collect();
         reports.insert(node.name().clone(), Report::own(&*node.store, key, request)?);
         let record = match permit.operation().next(node.name(), &reports, excluded, node.bundle().roster(), now())? {
@@ -158,10 +162,11 @@ fn switched_response(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesRespo
     Ok(v1::ChangeSharesResponse { epoch: created.epoch.0, switched: true, ..Default::default() })
 }
 
-/// Runs the session with all members, or with none. All are asked even if this node refuses, so that the client learns of
-/// every operator whose consent is missing.
+/// Runs the session with all members, or with none. All are asked even if this node refuses, so that the client learns
+/// of every operator whose consent is missing.
 async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, FailedSession> {
-    let (members, session) = (permit.operation().members(&proposal, node.name(), now())?, fresh_rng().random::<[u8; 16]>());
+    let (members, session) =
+        (permit.operation().members(&proposal, node.name(), now())?, fresh_rng().random::<[u8; 16]>());
     let request = &v1::ProposeSharesRequest {
         order: Some(forwarded_request(permit)),
         session: session.to_vec(),
@@ -186,8 +191,10 @@ async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<K
         |peer| deliver(node, &permit.intent().key, peer, session, members.me().get(), SessionError::dismissal());
     join_all(peers.iter().filter(|peer| !refused.contains_key(peer)).map(dismiss)).await;
     let first = refused.values().next().ok_or(Refusal::new(Reason::Bug))?;
-    let same_reason = join_names(refused.iter().filter(|(_, other)| other.reason == first.reason).map(|(peer, _)| *peer));
-    let left_out = refused.iter().filter(|(_, refusal)| refusal.reason != Reason::KeyChanging).map(|(peer, _)| (*peer).clone());
+    let same_reason =
+        join_names(refused.iter().filter(|(_, other)| other.reason == first.reason).map(|(peer, _)| *peer));
+    let left_out =
+        refused.iter().filter(|(_, refusal)| refusal.reason != Reason::KeyChanging).map(|(peer, _)| (*peer).clone());
     Err(FailedSession { excluded: left_out.collect(), ..first.clone().with("node", same_reason).into() })
 }
 
@@ -215,7 +222,8 @@ async fn certify(
         let Some((peer, response)) = calls.next().await else { return Err(refused.unwrap_or(too_few)) };
         match response {
             Ok(v1::ProposeEpochResponse { vote, holder }) => {
-                let (vote, holder) = (wire::signed_message_in(vote.unwrap_or_default()), holder.map(wire::signed_message_in));
+                let (vote, holder) =
+                    (wire::signed_message_in(vote.unwrap_or_default()), holder.map(wire::signed_message_in));
                 responses.insert(peer, SignedEpochVote { vote, holder });
             }
             Err(refusal) if refusal.reason == Reason::Signers => {}

@@ -23,9 +23,11 @@ use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::unless_rejected;
-use tally_signer::reservations::{BucketConflict, Clearance, HomeBallot, HomeReservation, HomeWork, Partition, BudgetSearch};
 use tally_signer::freeze::unless_frozen;
 use tally_signer::hsm_sign::admit_hsm_sign;
+use tally_signer::reservations::{
+    BucketConflict, BudgetSearch, Clearance, HomeBallot, HomeReservation, HomeWork, Partition,
+};
 use tally_signer::tokens::{self, DomainView, admit_token};
 use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter, describe};
@@ -58,7 +60,9 @@ pub async fn certify(
     let mut last = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
         let outcome = match reserve(node, opened, work, &budget_search).await {
-            Ok((reservation, own)) => collect_votes(node, opened, reservation, own, work.approvals(), home_facts).await?,
+            Ok((reservation, own)) => {
+                collect_votes(node, opened, reservation, own, work.approvals(), home_facts).await?
+            }
             // A session that this node leads was faster.
             Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
             Err(refusal) => return Err(refusal),
@@ -192,7 +196,8 @@ async fn collect_votes(
     drop(sender);
     let mut refused = Refusals::default();
     for voter in fenced {
-        let refusal = Refusal::new(Reason::Voters).with("node", voter.as_str()).with_cause(Cause::Voter(Reason::RolledBack));
+        let refusal =
+            Refusal::new(Reason::Voters).with("node", voter.as_str()).with_cause(Cause::Voter(Reason::RolledBack));
         refused.add(&mut ballot, voter, refusal, Vec::new());
     }
     while !ballot.is_complete() && refused.quorum_possible {
@@ -241,7 +246,9 @@ impl Refusals {
                 self.unreachable.push(voter);
             }
             // Prefer a reason about the request to "another node is busy with it".
-            _ if self.refusal.as_ref().is_none_or(|earlier| earlier.reason == Reason::Contention) => self.refusal = Some(refusal),
+            _ if self.refusal.as_ref().is_none_or(|earlier| earlier.reason == Reason::Contention) => {
+                self.refusal = Some(refusal)
+            }
             _ => {}
         }
     }
@@ -275,8 +282,8 @@ pub async fn vote(
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<v1::VoteResponse, Refusal> {
     let origin = Origin::Peer(home.clone());
-    let admitted =
-        admitted(node, opened, home_facts).and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
+    let admitted = admitted(node, opened, home_facts)
+        .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
     let (reservation, work, summary) = match admitted {
         Ok(admitted) => admitted,
         Err(refusal) => return Err(decisions::log_refusal(node, opened, origin, refusal).await),
@@ -298,7 +305,11 @@ pub async fn vote(
 
 /// Returns this node's own decision on the home node's work, with a summary for the audit log. Each kind of work that a
 /// home node does for a client has a match arm here.
-fn admitted(node: &Node, opened: &VerifiedIntent, home_facts: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
+fn admitted(
+    node: &Node,
+    opened: &VerifiedIntent,
+    home_facts: Option<v1::ToldByHome>,
+) -> Result<(HomeWork, String), Refusal> {
     match opened.intent().action {
         Action::Sign => admit_signature(node, opened),
         action if WrapKind::of(action).is_some() => admit_wrapping(node, opened, home_facts),
@@ -317,7 +328,11 @@ fn admit_signature(node: &Node, opened: &VerifiedIntent) -> Result<(HomeWork, St
     Ok((permit.into_work(), summary))
 }
 
-fn admit_wrapping(node: &Node, opened: &VerifiedIntent, home_facts: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
+fn admit_wrapping(
+    node: &Node,
+    opened: &VerifiedIntent,
+    home_facts: Option<v1::ToldByHome>,
+) -> Result<(HomeWork, String), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
     let (key, freezes) = ((&*held.record, held.state()), node.freezes.ledger());
     let work = admit_wrap_as_voter(opened, key, &freezes, home_facts_in(home_facts)?, &node.bundle(), now())?;
@@ -340,7 +355,8 @@ fn home_facts_out(home_facts: FactsFromHome) -> v1::ToldByHome {
 }
 
 fn home_facts_in(home_facts: Option<v1::ToldByHome>) -> Result<FactsFromHome, Refusal> {
-    let home_facts = home_facts.filter(|t| t.kek_version != 0).ok_or(Refusal::new(Reason::Malformed).with("field", "told"))?;
+    let home_facts =
+        home_facts.filter(|t| t.kek_version != 0).ok_or(Refusal::new(Reason::Malformed).with("field", "told"))?;
     let bytes = usize::try_from(home_facts.bytes).unwrap_or(usize::MAX);
     Ok(FactsFromHome { bytes, version: KekNumber(home_facts.kek_version) })
 }

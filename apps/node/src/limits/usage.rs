@@ -3,16 +3,18 @@
 
 use crate::node::{Node, now};
 use tally_audit::event::BucketSnapshot;
-use tally_domain::reservation::{Claimant, BucketLedger};
+use tally_domain::reservation::{BucketLedger, Claimant};
 use tally_domain::{Charge, Interval, Refusal, UnixMillis};
 use tally_signer::reservations::buckets::LimitBuckets as _;
-use tally_signer::reservations::{self, FreeBudget, BudgetSearch};
+use tally_signer::reservations::{self, BudgetSearch, FreeBudget};
 
 /// Returns the usage of the limit buckets that a permitted request is charged to. An unreadable bucket is skipped,
 /// because the usage only explains the decision, and enforcement reads the bucket again.
 pub fn current(node: &Node, holder: &Claimant, charges: &[Charge]) -> Vec<BucketSnapshot> {
     let at = now();
-    let one = |charge: &Charge| node.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, holder, state, &[], at)).ok();
+    let one = |charge: &Charge| {
+        node.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, holder, state, &[], at)).ok()
+    };
     charges.iter().filter_map(one).collect()
 }
 
@@ -34,7 +36,13 @@ pub fn after_refusal(
     mark_exhausted(charges.iter().filter_map(one).collect(), refusal, at)
 }
 
-fn bucket_usage(node: &Node, holder: &Claimant, charge: &Charge, reported: &[Interval], at: UnixMillis) -> Option<BucketSnapshot> {
+fn bucket_usage(
+    node: &Node,
+    holder: &Claimant,
+    charge: &Charge,
+    reported: &[Interval],
+    at: UnixMillis,
+) -> Option<BucketSnapshot> {
     let usage = |state: &BucketLedger, budget: &mut FreeBudget| BucketSnapshot {
         used: reservations::bucket_usage(charge, holder, state, reported, at).used,
         ..reservations::usage_with_forecast(charge, holder, state, budget, at)

@@ -6,7 +6,7 @@ use crate::node::checkpoints::CheckpointState;
 use crate::wire::reply;
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
-use tally_domain::ports::store::{CheckpointRow, WriteBatch, Write};
+use tally_domain::ports::store::{CheckpointRow, Write, WriteBatch};
 use tally_domain::{Reason, Refusal};
 
 /// Audit log entries read from the store in one batch.

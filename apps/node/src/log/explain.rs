@@ -1,7 +1,7 @@
 //! Explains this node's decisions on a request from its own audit log, and reports the request's status.
 
 use crate::bundle;
-use crate::bundle::simulate::{DetailLevel, evaluation, evaluation_out, buckets_out};
+use crate::bundle::simulate::{DetailLevel, buckets_out, evaluation, evaluation_out};
 use crate::log::history;
 use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::node::{Node, now};
@@ -40,7 +40,12 @@ struct LoggedApproval {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn explain(node: &Node, row: &RequestRow, is_pending: bool, visibility: DetailLevel) -> Result<v1::ExplainResponse, Refusal> {
+pub fn explain(
+    node: &Node,
+    row: &RequestRow,
+    is_pending: bool,
+    visibility: DetailLevel,
+) -> Result<v1::ExplainResponse, Refusal> {
     let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
     let RequestHistory { decisions, approvals, last } = request_history(node, tenant, request, row, visibility)?;
     let evaluation = last.and_then(|(intent, digest, bundle, time)| {
@@ -52,11 +57,20 @@ pub fn explain(node: &Node, row: &RequestRow, is_pending: bool, visibility: Deta
         let found = evaluation.as_ref()?.verdicts.iter().find(|(approval, _)| *approval == logged_approval.approval)?;
         found.1.map(|void_reason| void_reason.to_string())
     };
-    let approvals = approvals.iter().map(|logged_approval| approval_to_proto(logged_approval, void_reason(logged_approval).unwrap_or_default())).collect();
+    let approvals = approvals
+        .iter()
+        .map(|logged_approval| approval_to_proto(logged_approval, void_reason(logged_approval).unwrap_or_default()))
+        .collect();
     Ok(v1::ExplainResponse { decisions, said: approvals, outcome: None })
 }
 
-fn request_history(node: &Node, tenant: &Tenant, request: RequestId, row: &RequestRow, visibility: DetailLevel) -> Result<RequestHistory, Refusal> {
+fn request_history(
+    node: &Node,
+    tenant: &Tenant,
+    request: RequestId,
+    row: &RequestRow,
+    visibility: DetailLevel,
+) -> Result<RequestHistory, Refusal> {
     let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
     let mut request_history = RequestHistory { decisions: Vec::new(), approvals: Vec::new(), last: None };
     scan_requests(node, first, history::size(node)?, |entry| {
@@ -87,7 +101,14 @@ impl RequestHistory {
         }
     }
 
-    fn decision_to_proto(&self, node: &Node, index: u64, time: UnixMillis, logged: &LoggedDecision, visibility: DetailLevel) -> v1::Decided {
+    fn decision_to_proto(
+        &self,
+        node: &Node,
+        index: u64,
+        time: UnixMillis,
+        logged: &LoggedDecision,
+        visibility: DetailLevel,
+    ) -> v1::Decided {
         let (verdict, reason, rule, condition) = match logged.verdict.clone() {
             Verdict::Permitted { rule } => ("permit", String::new(), rule, String::new()),
             Verdict::Refused { reason, rule, condition } => ("deny", reason, rule, condition),
@@ -112,8 +133,8 @@ impl RequestHistory {
             let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
             let approvals = ApprovalInput::Signed(logged.digest, &envelopes);
             let reevaluated = logged.intent.as_ref().zip(bundle.as_deref());
-            let reevaluated =
-                reevaluated.and_then(|(intent, bundle)| Some((evaluation(node, intent, approvals, bundle, time).ok()??, bundle)));
+            let reevaluated = reevaluated
+                .and_then(|(intent, bundle)| Some((evaluation(node, intent, approvals, bundle, time).ok()??, bundle)));
             let buckets = reevaluated.as_ref().map(|(evaluation, _)| evaluation.buckets.as_slice()).unwrap_or_default();
             out.limits = buckets_out(bundle.as_deref(), buckets, &logged.limits);
             out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, visibility));

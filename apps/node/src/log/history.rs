@@ -2,7 +2,7 @@
 
 use crate::net::deadline;
 use crate::node::Node;
-use tally_audit::event::{Event, BucketSnapshot, Origin, Verdict, EventBody};
+use tally_audit::event::{BucketSnapshot, Event, EventBody, Origin, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
@@ -58,7 +58,8 @@ struct ReceivedIntent {
     from: Origin,
 }
 
-/// Passes each log entry about a request, from time `since` and before index `end`, to `visit` until it returns `false`.
+/// Passes each log entry about a request, from time `since` and before index `end`, to `visit` until it returns
+/// `false`.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `visit`.

@@ -5,14 +5,13 @@
 mod timeline;
 mod windows;
 
-use crate::bundle::simulate::{codes, evaluation, buckets_out, missing, rules};
+use crate::bundle::simulate::{buckets_out, codes, evaluation, missing, rules};
 use crate::log::history;
 use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::net::caller::Caller;
 use crate::node::Node;
 use crate::request::auditors::check_still_auditor;
 use std::sync::Arc;
-use timeline::{Outcome, Timeline, collect_timelines};
 use tally_audit::event::BucketSnapshot;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::{Reason, Refusal, UnixMillis};
@@ -20,6 +19,7 @@ use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_proto::v1::replay_response::Part;
 use tally_signer::evaluate::{ApprovalInput, Evaluation};
+use timeline::{Outcome, Timeline, collect_timelines};
 use tokio::sync::mpsc;
 use tonic::Status;
 use windows::Windows;
@@ -27,8 +27,10 @@ use windows::Windows;
 /// The assumptions of a replay, which are shown with its result.
 const ASSUMPTIONS: [&str; 5] = [
     "Each request is decided once, at the time and with the intent of its effective decision in this node's audit log.",
-    "The draft's limits are charged in log order, including requests signed before the start time. A request that the draft permits is charged if it was originally signed or was originally not permitted.",
-    "A charge is released after the limit's window plus the time that a reservation outlasts it. Failed attempts reserved budget at the time, but are not charged in the replay.",
+    "The draft's limits are charged in log order, including requests signed before the start time. A request that \
+     the draft permits is charged if it was originally signed or was originally not permitted.",
+    "A charge is released after the limit's window plus the time that a reservation outlasts it. Failed attempts \
+     reserved budget at the time, but are not charged in the replay.",
     "Each approver would approve or reject the same requests under the draft.",
     "The replay excludes requests that this node never received, and key wrapping with KEKs.",
 ];
@@ -83,7 +85,9 @@ pub fn replay_with(
     let mut replay = Replay { node, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
     scan_requests(node, from, end, |entry| {
         let timeline = timelines.get(&(entry.tenant.clone(), entry.request));
-        let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else { return Ok(true) };
+        let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else {
+            return Ok(true);
+        };
         replay.replay_request(&entry, timeline, entry.time >= since).map_or(Ok(true), &mut on_change)
     })?;
     let assumes = ASSUMPTIONS.map(str::to_owned).to_vec();
@@ -92,7 +96,12 @@ pub fn replay_with(
 
 impl Replay<'_> {
     /// Replays one request. It fills the draft's limits in any case, but is counted only if `is_reported`.
-    fn replay_request(&mut self, entry: &RequestEntry, timeline: &Timeline, is_reported: bool) -> Option<v1::ReplayChange> {
+    fn replay_request(
+        &mut self,
+        entry: &RequestEntry,
+        timeline: &Timeline,
+        is_reported: bool,
+    ) -> Option<v1::ReplayChange> {
         let RequestEvent::Decided(logged) = &entry.event else { return None };
         let original = timeline.outcome(logged);
         let now = self.decide_under_draft(entry, logged, timeline, original.as_ref());
@@ -143,13 +152,21 @@ impl Replay<'_> {
             Ok(evaluation) => evaluation?,
             // The draft's roster no longer has the client: that is a denial, too.
             Err(refused) if refused.reason == Reason::UnknownClient => {
-                return Some(DraftDecision { outcome: denied(refused.reason), exhausted: Vec::new(), missing: Vec::new() });
+                return Some(DraftDecision {
+                    outcome: denied(refused.reason),
+                    exhausted: Vec::new(),
+                    missing: Vec::new(),
+                });
             }
             Err(_) => return None,
         };
         let (verdict, reason) = codes(&evaluation.decision);
         if verdict == "permit" {
-            let exhausted = self.charge_limits(entry.time, &evaluation, timeline.signed || original.is_none_or(|original| original.verdict != "permit"));
+            let exhausted = self.charge_limits(
+                entry.time,
+                &evaluation,
+                timeline.signed || original.is_none_or(|original| original.verdict != "permit"),
+            );
             if !exhausted.is_empty() {
                 let exhausted = buckets_out(Some(self.draft), &evaluation.buckets, &exhausted);
                 return Some(DraftDecision { outcome: denied(Reason::VelocityLimit), exhausted, missing: Vec::new() });

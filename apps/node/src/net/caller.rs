@@ -1,8 +1,8 @@
 //! Identifies callers by their TLS certificates: SPIFFE id and public key must both be the roster's (S-2.2 step 2).
 
 use crate::clock::now;
-use crate::net::connections::ConnectionSlot;
 use crate::net::coalesce::CoalescingStream;
+use crate::net::connections::ConnectionSlot;
 use sha2::{Digest as _, Sha256};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -74,7 +74,11 @@ impl Caller {
     pub fn from_line(line: &str) -> Option<Self> {
         let (expires_at, rest) = line.split_once(' ')?;
         let (key, uri) = rest.split_once(' ')?;
-        Some(Self { name: CertificateName::parse(uri), spki_sha256: key.into(), expires_at: UnixMillis(expires_at.parse().ok()?) })
+        Some(Self {
+            name: CertificateName::parse(uri),
+            spki_sha256: key.into(),
+            expires_at: UnixMillis(expires_at.parse().ok()?),
+        })
     }
 
     /// The name in the certificate, whether or not the roster has it.
@@ -108,7 +112,8 @@ impl Caller {
             return reason.into();
         }
         let detail = format!(
-            "the TLS certificate of this connection expired at {}: have it renewed for the same key, and connect with the new one",
+            "the TLS certificate of this connection expired at {}: have it renewed for the same key, and connect \
+             with the new one",
             self.expires_at
         );
         Refusal::new(reason).with("detail", detail)

@@ -1,5 +1,5 @@
-//! Measures the CPU time and the wait time of a CPU burst, which is one stretch of a session's computation. The wait time
-//! covers the time until a thread picks the burst up, and any time during which that thread is descheduled.
+//! Measures the CPU time and the wait time of a CPU burst, which is one stretch of a session's computation. The wait
+//! time covers the time until a thread picks the burst up, and any time during which that thread is descheduled.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Connects to a name with several addresses, as a node's replicas have. One of them may be gone, or accept and then hang.
+//! Connects to a name with several addresses, as a node's replicas have. One of them may be gone, or accept and then
+//! hang.
 
 use futures_util::future::select_ok;
 use std::io::{Error, ErrorKind, Result};
@@ -47,6 +48,9 @@ mod tests {
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let addresses = [hung.local_addr().unwrap(), healthy.local_addr().unwrap()];
         tokio::spawn(async move { healthy.accept().await.unwrap().0.write_u8(7).await });
-        assert_eq!(connect_first(addresses.into_iter(), |mut tcp| async move { tcp.read_u8().await }).await.unwrap(), 7);
+        assert_eq!(
+            connect_first(addresses.into_iter(), |mut tcp| async move { tcp.read_u8().await }).await.unwrap(),
+            7
+        );
     }
 }

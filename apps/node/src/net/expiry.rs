@@ -54,9 +54,9 @@ where
             return Box::pin(async move { Ok(error) });
         }
         let future = self.0.call(request);
-        Box::pin(
-            async move { Ok(future.await?.map(|body| Body::new(ExpiringBody { body: Some(body), caller, expiry: None }))) },
-        )
+        Box::pin(async move {
+            Ok(future.await?.map(|body| Body::new(ExpiringBody { body: Some(body), caller, expiry: None })))
+        })
     }
 }
 
@@ -201,7 +201,10 @@ mod tests {
         let (expires_at, at) = (UnixMillis(1_000_000), |before: u64| UnixMillis(1_000_000 - before));
         let (same, renewed) = (|| UnixMillis(1_000_000), || UnixMillis(9_000_000));
         assert!(!should_stop_using(expires_at, at(1), same) && should_stop_using(expires_at, at(0), same));
-        assert!(!should_stop_using(expires_at, at(RENEWAL_MARGIN_MS + 1), renewed) && should_stop_using(expires_at, at(RENEWAL_MARGIN_MS), renewed));
+        assert!(
+            !should_stop_using(expires_at, at(RENEWAL_MARGIN_MS + 1), renewed)
+                && should_stop_using(expires_at, at(RENEWAL_MARGIN_MS), renewed)
+        );
     }
 
     #[tokio::test]

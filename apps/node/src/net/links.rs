@@ -3,8 +3,8 @@
 mod liveness;
 
 use crate::clock::now;
-use crate::net::deadline;
 use crate::net::coalesce::CoalescingStream;
+use crate::net::deadline;
 use crate::net::tls::Tls;
 use crate::telemetry::traces;
 use crate::wire::reply;
@@ -192,12 +192,7 @@ impl Peers {
         self.call_unless(link.liveness.wait_until_hung(link.channel.clone()), peer, call).await
     }
 
-    async fn call_unless<T, F, C>(
-        &self,
-        hung: impl Future<Output = ()>,
-        peer: &NodeName,
-        call: C,
-    ) -> Result<T, Refusal>
+    async fn call_unless<T, F, C>(&self, hung: impl Future<Output = ()>, peer: &NodeName, call: C) -> Result<T, Refusal>
     where
         C: FnOnce(PeerClient) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,

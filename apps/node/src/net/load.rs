@@ -10,8 +10,8 @@ mod adaptive_limit;
 mod slots;
 
 use crate::net::caller::Caller;
-use crate::net::deadline;
 use crate::net::cpu_burst::BurstTiming;
+use crate::net::deadline;
 use crate::telemetry::metrics::{Metrics, names};
 use crate::wire::reply;
 use adaptive_limit::WORK_MAX;

@@ -7,9 +7,9 @@
 
 use crate::clock::now;
 use crate::net::caller::Caller;
+use crate::net::forwarded_caller;
 use crate::net::links;
 use crate::net::tls::Tls;
-use crate::net::forwarded_caller;
 use crate::wire::write_batch::{BatchGroup, PreparedBatch};
 use prost::Message as _;
 use std::sync::Arc;
@@ -71,7 +71,8 @@ impl OwnerLink {
 
     /// Asks the owner to commit a write batch prepared at `revision`. Returns whether it is known to be durable.
     pub async fn commit(&self, batch: &WriteBatch, revision: u64) -> bool {
-        let Some(batch) = PreparedBatch::of(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX) else {
+        let Some(batch) = PreparedBatch::of(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX)
+        else {
             return false;
         };
         let (durable, ack) = oneshot::channel();

@@ -31,7 +31,8 @@ pub async fn relay<T: Send + Sync + 'static>(
         };
         while relays.try_join_next().is_some() {}
         let mut owner = owner.clone();
-        let (Some(address), Ok(permit)) = (target(&owner.borrow_and_update()), permits.clone().try_acquire_owned()) else {
+        let (Some(address), Ok(permit)) = (target(&owner.borrow_and_update()), permits.clone().try_acquire_owned())
+        else {
             continue;
         };
         relays.spawn(async move {

@@ -68,8 +68,8 @@ impl Tls {
         let (path_name, loaded) = (self.paths.cert.display(), self.loaded());
         if !node.has_tls_key(&self.spki_sha256()?) {
             bail!(
-                "the key of {path_name} is not the one that the roster names for this node; have the certificate renewed for the \
-                 old key, or have a bundle add the new key first (`tally policy nodes`)"
+                "the key of {path_name} is not the one that the roster names for this node; have the certificate \
+                 renewed for the old key, or have a bundle add the new key first (`tally policy nodes`)"
             );
         }
         let (own, intermediates) = loaded.chain.split_first().context("no certificate")?;
@@ -138,7 +138,9 @@ impl Tls {
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         let remote = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
         match remote.node(roster) {
-            Some(node) if node.name == *peer => Ok(ExpiringStream::new(stream, remote, loaded.expiry.own, self.clone())),
+            Some(node) if node.name == *peer => {
+                Ok(ExpiringStream::new(stream, remote, loaded.expiry.own, self.clone()))
+            }
             _ => Err(std::io::Error::other("the node at that address does not match the roster")),
         }
     }
@@ -238,8 +240,9 @@ pub fn is_private(mode: u32, owner: u32) -> bool {
 pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
     let path_name = path.display();
-    let metadata = std::fs::metadata(path)
-        .with_context(|| format!("cannot read {path_name}; put the key there, or correct the path in the configuration"))?;
+    let metadata = std::fs::metadata(path).with_context(|| {
+        format!("cannot read {path_name}; put the key there, or correct the path in the configuration")
+    })?;
     if !is_private(metadata.mode(), metadata.uid()) {
         // Check for a wrong path first, because advice to run `chmod` would not help then.
         let start = std::fs::read(path).unwrap_or_default();
@@ -262,7 +265,9 @@ pub fn certificates(path: &std::path::Path, field: &str) -> anyhow::Result<Vec<C
         format!("cannot read the certificates {path_name}; put the PEM file there, or correct `{field}` under [tls]")
     })?;
     if all.is_empty() {
-        bail!("{path_name} holds no certificate; set `{field}` under [tls] to a PEM file with at least one certificate");
+        bail!(
+            "{path_name} holds no certificate; set `{field}` under [tls] to a PEM file with at least one certificate"
+        );
     }
     Ok(all)
 }

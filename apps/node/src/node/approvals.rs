@@ -176,8 +176,8 @@ impl Approvals {
         pending.idle_until = pending.announced_at + REVIEW_INTERVAL;
     }
 
-    /// Takes the lead of a request that has enough approvals. Returns `false` before `not_before`, while this node already
-    /// leads it, and during the backoff after a failure.
+    /// Takes the lead of a request that has enough approvals. Returns `false` before `not_before`, while this node
+    /// already leads it, and during the backoff after a failure.
     pub fn begin_leading(&self, name: &RequestName, not_before: Instant) -> bool {
         let mut all = self.all();
         let Some(pending) = all.get_mut(name) else { return false };
@@ -199,7 +199,10 @@ impl Approvals {
         let Some(pending) = all.get_mut(name) else { return failed.is_some() };
         pending.is_leading = false;
         pending.last_failure = failed;
-        pending.last_failure.as_ref().is_some_and(|failure| pending.lead_backoff.record_failure(&failure.reason, Instant::now()))
+        pending
+            .last_failure
+            .as_ref()
+            .is_some_and(|failure| pending.lead_backoff.record_failure(&failure.reason, Instant::now()))
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<RequestName, PendingRequest>> {

@@ -38,7 +38,14 @@ impl StoredBackup {
     /// Describes the backup in a file.
     pub fn of(file: String, backup: &Backup) -> Self {
         let (label, record) = (backup.label.clone(), share::record(backup).ok().map(Arc::new));
-        Self { file, digest: backup.digest(), created_at: backup.created_at, label, recovery_key: backup.recovery_key, record }
+        Self {
+            file,
+            digest: backup.digest(),
+            created_at: backup.created_at,
+            label,
+            recovery_key: backup.recovery_key,
+            record,
+        }
     }
 }
 
@@ -133,7 +140,10 @@ impl Backups {
     /// When the key cannot be read.
     pub fn new(config: &Config) -> anyhow::Result<Self> {
         let target = config.recovery.as_ref().map(|recovery| {
-            anyhow::Ok(Arc::new(BackupTarget { backup_dir: BackupDir::at(&recovery.medium), key: recovery.read_key(config.mode)? }))
+            anyhow::Ok(Arc::new(BackupTarget {
+                backup_dir: BackupDir::at(&recovery.medium),
+                key: recovery.read_key(config.mode)?,
+            }))
         });
         Ok(Self { target: target.transpose()?, inventory: Mutex::default(), io_lock: Arc::default() })
     }

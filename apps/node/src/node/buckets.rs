@@ -5,9 +5,9 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tally_domain::reservation::{Claimant, Reservations, BucketLedger};
-use tally_domain::ports::store::{WriteBatch, Store, StoreError, Write};
-use tally_domain::{Charge, BucketId, UnixMillis};
+use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
+use tally_domain::reservation::{BucketLedger, Claimant, Reservations};
+use tally_domain::{BucketId, Charge, UnixMillis};
 use tally_signer::reservations::FreeBudget;
 
 /// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.
@@ -53,8 +53,10 @@ impl BucketCache {
     ) -> Result<T, StoreError> {
         let mut buckets = self.lock();
         let CachedBucket { state, budget } = get_or_load(&mut buckets, store, charge.bucket)?;
-        let mut free =
-            budget.take().filter(|budget| budget.is_valid_for(charge, at)).unwrap_or_else(|| FreeBudget::of(state, charge, at));
+        let mut free = budget
+            .take()
+            .filter(|budget| budget.is_valid_for(charge, at))
+            .unwrap_or_else(|| FreeBudget::of(state, charge, at));
         free.advance(state, at);
         Ok(read(state, budget.insert(free)))
     }

@@ -42,7 +42,8 @@ impl Checks {
         counts.iter().map(|((_, _, epoch), row)| (*epoch, row.clone())).collect()
     }
 
-    /// Refuses to check a peer's messages if the peer is blocked for these shares, or this node (`me`) is shutting down.
+    /// Refuses to check a peer's messages if the peer is blocked for these shares, or this node (`me`) is shutting
+    /// down.
     ///
     /// # Errors
     /// `SIGNERS`.
@@ -146,7 +147,8 @@ mod tests {
     fn a_block_covers_one_key_peer_and_epoch() {
         let checks = Checks::default();
         checks.block(&key("hot"), Epoch(1), &node("b"), UnixMillis(0));
-        let allows = |key_name, epoch, peer| checks.allow(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
+        let allows =
+            |key_name, epoch, peer| checks.allow(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
         assert!(!allows("hot", 1, "b"));
         assert!(allows("hot", 2, "b") && allows("hot", 1, "c") && allows("cold", 1, "b"));
     }

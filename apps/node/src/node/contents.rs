@@ -66,7 +66,13 @@ impl Contents {
     /// # Errors
     /// `OVERLOADED` when a new upload does not fit. `MALFORMED` when the complete content has the wrong size or hash,
     /// which also drops the upload.
-    pub fn put(&self, id: ContentId, client: &ClientId, chunk: &UploadChunk<'_>, now: Instant) -> Result<usize, Refusal> {
+    pub fn put(
+        &self,
+        id: ContentId,
+        client: &ClientId,
+        chunk: &UploadChunk<'_>,
+        now: Instant,
+    ) -> Result<usize, Refusal> {
         let (mut uploads, size) = (self.uploads(), chunk.content.size());
         let mut bytes = match uploads.remove(&id) {
             Some(upload) => upload.bytes,
@@ -75,7 +81,8 @@ impl Contents {
         if chunk.offset == bytes.len() as u64 && !chunk.bytes.is_empty() {
             bytes.extend_from_slice(chunk.bytes);
             if bytes.len() >= size && !chunk.content.matches(&bytes) {
-                let detail = "the uploaded chunks do not match the declared size or SHA-256; send the content again from offset 0";
+                let detail = "the uploaded chunks do not match the declared size or SHA-256; send the content again \
+                     from offset 0";
                 return Err(Refusal::malformed("sha256").with("detail", detail));
             }
         }
@@ -141,7 +148,8 @@ mod tests {
         let (contents, now) = (Contents::default(), Instant::now());
         let id = |n| ContentId(Digest([n; 32]));
         let put = |n, client, content, bytes| {
-            let put = contents.put(id(n), &ClientId::parse(client).unwrap(), &UploadChunk { content, offset: 0, bytes }, now);
+            let put =
+                contents.put(id(n), &ClientId::parse(client).unwrap(), &UploadChunk { content, offset: 0, bytes }, now);
             put.map_err(|refusal| refusal.reason)
         };
         let largest = ContentRef::new(Digest([0; 32]), CONTENT_MAX_BYTES as u64).unwrap();

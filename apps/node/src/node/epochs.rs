@@ -119,7 +119,8 @@ impl Epochs {
         let Some(any) = reshared.first() else { return Ok(Vec::new()) };
         let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.reserved_id.at);
         // An ID that a peer reported is older than its local row.
-        let first_seen = if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
+        let first_seen =
+            if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
         Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())
     }
 

@@ -43,9 +43,10 @@ impl Fences {
     /// When the store cannot be read.
     pub fn load(store: &dyn Store, me: &NodeName, roster: &Roster) -> Result<Self, StoreError> {
         let load_peer = |peer: &NodeName| -> Result<PeerFenceState, StoreError> {
-            let record = store.peer_state(peer)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
             let record =
-                record.map_err(|_| StoreError::Damaged { detail: format!("cannot decode the stored record of {peer}") })?;
+                store.peer_state(peer)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
+            let record = record
+                .map_err(|_| StoreError::Damaged { detail: format!("cannot decode the stored record of {peer}") })?;
             Ok(PeerFenceState { record, ..PeerFenceState::default() })
         };
         let others = roster.nodes.iter().map(|n| &n.name).filter(|name| *name != me);
@@ -99,7 +100,9 @@ impl Fences {
         };
         let unsaved: Vec<_> = peers.iter_mut().filter_map(take_unsaved).collect();
         let names = unsaved.iter().map(|(peer, _)| peer.clone()).collect();
-        let queued = queue(unsaved.into_iter().map(|(node, take_unsaved)| Write::PeerState { node, state: take_unsaved }).collect());
+        let queued = queue(
+            unsaved.into_iter().map(|(node, take_unsaved)| Write::PeerState { node, state: take_unsaved }).collect(),
+        );
         (queued, names)
     }
 

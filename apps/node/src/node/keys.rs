@@ -70,7 +70,8 @@ impl Keys {
 
     /// All keys by name.
     pub fn all(&self) -> Vec<KeyEntry> {
-        let mut all: Vec<KeyEntry> = self.entries.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        let mut all: Vec<KeyEntry> =
+            self.entries.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
         all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
         all
     }
@@ -142,12 +143,18 @@ impl Keys {
         hsm: &dyn Hsm,
     ) -> Result<BareShare, ShareError> {
         let party = record.party(me).ok_or(ShareError::Missing)?;
-        BareShare::from_bytes(record, party, &decrypt_share(record, me, store, hsm).await?).map_err(|_| ShareError::Damaged)
+        BareShare::from_bytes(record, party, &decrypt_share(record, me, store, hsm).await?)
+            .map_err(|_| ShareError::Damaged)
     }
 }
 
 /// Decrypts the share of an active or prepared record with the HSM.
-async fn decrypt_share(record: &KeyRecord, me: &NodeName, store: &dyn Store, hsm: &dyn Hsm) -> Result<SecretBytes, ShareError> {
+async fn decrypt_share(
+    record: &KeyRecord,
+    me: &NodeName,
+    store: &dyn Store,
+    hsm: &dyn Hsm,
+) -> Result<SecretBytes, ShareError> {
     let sealed = sealed_share(record, store).map_err(ShareError::Store)?;
     if sealed.is_empty() {
         return Err(ShareError::Missing);

@@ -77,7 +77,8 @@ impl LoggedDecisions {
         let all = self.all();
         let Some(previous) = all.get(name) else { return true };
         let is_repeat = previous.last == *decision;
-        let is_repeated_permit = decision.is_permit() && previous.permit.as_ref() == Some(decision) && previous.last.hit_limit();
+        let is_repeated_permit =
+            decision.is_permit() && previous.permit.as_ref() == Some(decision) && previous.last.hit_limit();
         !(is_repeat || is_repeated_permit)
     }
 
@@ -138,8 +139,16 @@ mod tests {
         assert!(log_if_new(1, &permit(2, &[])) && log_if_new(1, &permit(2, &[7])), "another bundle, another approval");
         assert!(log_if_new(2, &full) && written.last_hit_limit_for(&name(2)));
         // The request is repeatedly permitted and then denied by the limit.
-        assert!(!log_if_new(2, &permit(1, &[])) && !log_if_new(2, &full) && log_if_new(2, &permit(2, &[])) && log_if_new(2, &full));
+        assert!(
+            !log_if_new(2, &permit(1, &[]))
+                && !log_if_new(2, &full)
+                && log_if_new(2, &permit(2, &[]))
+                && log_if_new(2, &full)
+        );
         let denied = decision(refused(Reason::PolicyDenied), 1, &[]);
-        assert!(log_if_new(1, &denied) && log_if_new(1, &permit(2, &[7])) && log_if_new(1, &denied), "a verdict that changes is news");
+        assert!(
+            log_if_new(1, &denied) && log_if_new(1, &permit(2, &[7])) && log_if_new(1, &denied),
+            "a verdict that changes is news"
+        );
     }
 }

@@ -4,7 +4,7 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use tally_domain::digest::TaggedHash;
-use tally_domain::key::end::{RetirementState, RetirementCertificate, RetirementVote};
+use tally_domain::key::end::{RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::ports::store::Store;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 
@@ -39,7 +39,8 @@ impl KeyRetirements {
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let retirements = Self::default();
         for row in store.key_retirements()? {
-            let certificate = RetirementCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
+            let certificate =
+                RetirementCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
             let vote = certificate.claimed().map_err(|_| Reason::Tampered)?;
             if vote.key != row.key || vote.stage.certified() != row.state.min(RetirementState::Destroying) {
                 return Err(Reason::Tampered.into());
@@ -51,7 +52,10 @@ impl KeyRetirements {
 
     /// Records a key's new state, after it is durable.
     pub fn put(&self, retired: RetiredKey) {
-        self.retired.write().unwrap_or_else(PoisonError::into_inner).insert(retired.vote.key.clone(), Arc::new(retired));
+        self.retired
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(retired.vote.key.clone(), Arc::new(retired));
     }
 
     /// One key, if it is retired or destroyed.

@@ -103,7 +103,8 @@ impl Shares {
 
     /// Records the result of a test. If the HSM did not respond, the previous state stays.
     pub fn record_test(&self, key: &KeyName, found: Option<ShareState>) {
-        let next = Instant::now() + if found == Some(ShareState::Opens) { RETEST_INTERVAL } else { timings().share_retry };
+        let next =
+            Instant::now() + if found == Some(ShareState::Opens) { RETEST_INTERVAL } else { timings().share_retry };
         let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
         let before = own.get(key).and_then(|test| test.state);
         let state = found.or(before);
@@ -114,7 +115,8 @@ impl Shares {
         self.list_version.fetch_add(1, Ordering::Relaxed);
         match state {
             Some(lost) if lost.is_lost() => {
-                tracing::error!(key = %key, "this node {}: see `tally key show {key}` for the nodes that can still sign, and run `tally key repair`", lost.words());
+                tracing::error!(key = %key, "this node {}: see `tally key show {key}` for the nodes that can still \
+                     sign, and run `tally key repair`", lost.words());
             }
             Some(_) if before.is_some() => tracing::info!(key = %key, "this node's share can be decrypted again"),
             _ => {}

@@ -11,7 +11,7 @@ use tally_domain::token::{DataKeyNumber, DomainState, Reuse, TokenDomain, Versio
 use tally_domain::{ClientId, KeyName, Reason, Refusal, SecretBytes, Subject};
 use tally_tokenization::Pan;
 use tally_tokenization::guard::{EnumerationGuard, GuardLimits};
-use tally_tokenization::spec::{Checked, DomainSpec, Reversibility, Mode};
+use tally_tokenization::spec::{Checked, DomainSpec, Mode, Reversibility};
 use tokio::sync::Notify;
 
 /// The vault's store, and what this node caches of it.

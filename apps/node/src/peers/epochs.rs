@@ -41,10 +41,17 @@ pub async fn reports(node: &Node, mut peers: Vec<NodeName>, key: &KeyName, reque
     let request = &v1::FetchEpochRequest { key: key.to_string(), request_id };
     let calls = peers.into_iter().map(|peer| async move {
         node.peers.check_fence(&peer).ok()?;
-        let response = node.peers.call_with_probe(&peer, |mut p| async move { p.fetch_epoch(request.clone()).await }).await.ok()?;
+        let response = node
+            .peers
+            .call_with_probe(&peer, |mut p| async move { p.fetch_epoch(request.clone()).await })
+            .await
+            .ok()?;
         let certificate = EpochCertificate::decode(response.certificate.as_slice()).ok();
         let prepared = KeyRecord::from_bytes(&response.prepared).ok();
-        Some((peer, Report { certificate, last: response.last, prepared, has_share: response.has_share, leads: response.leads }))
+        Some((
+            peer,
+            Report { certificate, last: response.last, prepared, has_share: response.has_share, leads: response.leads },
+        ))
     });
     join_all(calls).await.into_iter().flatten().collect()
 }
@@ -74,7 +81,12 @@ pub async fn catch_up_from(node: &Arc<Node>, reports: &Reports, key: &KeyName) -
 ///
 /// # Errors
 /// `STALE_EPOCH`.
-pub async fn check_same(node: &Arc<Node>, leader: &NodeName, key: &KeyName, leader_epoch: Epoch) -> Result<(), Refusal> {
+pub async fn check_same(
+    node: &Arc<Node>,
+    leader: &NodeName,
+    key: &KeyName,
+    leader_epoch: Epoch,
+) -> Result<(), Refusal> {
     check_not_behind(node, leader, key, leader_epoch).await?;
     node.keys.get(key).map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
 }

@@ -12,7 +12,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::key::end::{RetirementCertificate, RetirementVote, key_digest};
-use tally_domain::ports::store::{RetirementWrite, WriteBatch, Write};
+use tally_domain::ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 
@@ -59,8 +59,10 @@ async fn store(node: &Arc<Node>, vote: RetirementVote, certificate: RetirementCe
         return Ok(key);
     }
     own_record(node, &vote)?;
-    let mut writes =
-        vec![Write::Retirement(key.clone(), RetirementWrite::Certified { stage: retirement, certificate: certificate.encode_to_vec() })];
+    let mut writes = vec![Write::Retirement(
+        key.clone(),
+        RetirementWrite::Certified { stage: retirement, certificate: certificate.encode_to_vec() },
+    )];
     let (tenant, request) = (vote.tenant.clone(), vote.request_id);
     if node.store.request(&tenant, &request)?.is_some_and(|row| row.reserved_id.intent_digest == vote.intent) {
         writes.push(Write::Complete { tenant, request, result: vote.to_bytes(), at: now() });
@@ -84,7 +86,8 @@ pub fn own_record(node: &Node, vote: &RetirementVote) -> Result<Option<Vec<u8>>,
     let key = &vote.key;
     let stored = node.store.key(key)?.map(|row| row.record).or(node.store.hsm_key(key)?.map(|row| row.record));
     let record = stored.or_else(|| Some(node.keys.get(key)?.record.to_bytes()));
-    if record.as_ref().is_some_and(|own| key_digest(own) != vote.record) || node.retirements.is_other_key(key, vote.record)
+    if record.as_ref().is_some_and(|own| key_digest(own) != vote.record)
+        || node.retirements.is_other_key(key, vote.record)
     {
         tracing::warn!(%key, "a quorum certificate retires a different key with this name; this node's key is unaffected");
         return Err(Reason::KeyExists.into());

@@ -85,7 +85,9 @@ pub fn acceptance(node: &Node, peer: &NodeName) -> Option<v1::Statement> {
 /// Forgets an acceptance that the peer has in its log by now.
 pub fn forget_acceptance(node: &Node, peer: &NodeName, digest: &[u8]) {
     node.fences.with_peer(peer, |state| {
-        if !state.record.pending_acceptance.is_empty() && Digest::from_slice(digest) == Some(Digest::of(&state.record.pending_acceptance)) {
+        if !state.record.pending_acceptance.is_empty()
+            && Digest::from_slice(digest) == Some(Digest::of(&state.record.pending_acceptance))
+        {
             state.record.pending_acceptance.clear();
         }
     });
@@ -98,7 +100,8 @@ pub fn forget_acceptance(node: &Node, peer: &NodeName, digest: &[u8]) {
 pub async fn log_acceptance(node: &Arc<Node>, peer: &NodeName, message: Option<v1::Statement>) -> Result<(), Refusal> {
     let Some(statement) = message.map(wire::signed_message_in) else { return Ok(()) };
     let verified = Acceptance::verify(&statement, node.bundle().roster());
-    let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *node.name()) else {
+    let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *node.name())
+    else {
         tracing::warn!(peer = %peer, "the peer's signed acceptance of this node fails verification");
         return Ok(());
     };

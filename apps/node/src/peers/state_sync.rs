@@ -1,19 +1,19 @@
 //! The node's side of state sync (`tally_signer::state_sync`). An existing node serves its used request IDs, limit
 //! reservations and key names, and a new machine fetches them.
 
-use super::{send_heartbeat, retirements};
+use super::{retirements, send_heartbeat};
 use crate::disk::commit;
 use crate::freeze;
 use crate::node::{Node, now};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::{WriteBatch, Store};
+use tally_domain::ports::store::{Store, WriteBatch};
 use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
-use tally_signer::state_sync::{self, CertifiedKey, SyncHost, PAGE_ROWS, SyncProgress, KeyControl};
+use tally_signer::state_sync::{self, CertifiedKey, KeyControl, PAGE_ROWS, SyncHost, SyncProgress};
 
 /// Pause before retrying a sync source or the disk. Requests under velocity limits may be waiting for this machine's
 /// vote.
@@ -23,7 +23,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// As [`state_sync::build_page`].
-pub fn serve_page(node: &Node, requester: &NodeName, request: &v1::HandOverRequest) -> Result<v1::HandOverResponse, Refusal> {
+pub fn serve_page(
+    node: &Node,
+    requester: &NodeName,
+    request: &v1::HandOverRequest,
+) -> Result<v1::HandOverResponse, Refusal> {
     let (bundle, requester) = (node.bundle(), (requester, request.identity.as_str()));
     let rows = state_sync::build_page(&*node.store, bundle.roster(), requester, &request.cursor, PAGE_ROWS, now())?;
     Ok(v1::HandOverResponse { page: rows })
@@ -34,7 +38,10 @@ pub async fn run(node: Arc<Node>) {
     if !node.state_sync.in_progress() {
         return;
     }
-    tracing::info!("this machine is new: it votes after it has copied the used request IDs, limit reservations and key names from its peers");
+    tracing::info!(
+        "this machine is new: it votes after it has copied the used request IDs, limit reservations and key names \
+         from its peers"
+    );
     tokio::spawn(report_too_few_sources(node.clone()));
     let host = SyncingNode(&node);
     loop {
@@ -69,7 +76,8 @@ async fn report_too_few_sources(node: Arc<Node>) {
             return tracing::error!(
                 left,
                 needed,
-                "too few sync sources are left: this machine cannot finish state sync, and must be replaced (docs/operate/state-sync.md)"
+                "too few sync sources are left: this machine cannot finish state sync, and must be replaced \
+                 (docs/operate/state-sync.md)"
             );
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -148,7 +156,9 @@ impl SyncHost for SyncingNode<'_> {
 
     async fn store_control(&self, source: &NodeName, stop: KeyControl) -> Result<(), Refusal> {
         let stored = match stop {
-            KeyControl::Unfreeze(certificate) => freeze::gossip::store_unfreeze(self.0, source, certificate).await.map(drop),
+            KeyControl::Unfreeze(certificate) => {
+                freeze::gossip::store_unfreeze(self.0, source, certificate).await.map(drop)
+            }
             KeyControl::Freeze(statement) => freeze::gossip::store_freeze(self.0, source, statement).await.map(drop),
             KeyControl::Retirement(certificate) => retirements::receive_listed(self.0, source, certificate).await,
         };
@@ -168,6 +178,7 @@ impl SyncHost for SyncingNode<'_> {
     }
 
     fn note_disputed(&self, key: &KeyName) {
-        tracing::error!(%key, "too few sync sources agree on this key's record, so only its name is stored; compare `tally key show` on each node");
+        tracing::error!(%key, "too few sync sources agree on this key's record, so only its name is stored; compare \
+             `tally key show` on each node");
     }
 }

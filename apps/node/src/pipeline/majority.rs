@@ -59,5 +59,8 @@ pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refus
     if available >= needed {
         return Ok(statements);
     }
-    Err(NoMajority { too_few: Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available }), refusals })
+    Err(NoMajority {
+        too_few: Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available }),
+        refusals,
+    })
 }

@@ -58,7 +58,8 @@ impl Request {
     /// Verifies an intent that a leader has forwarded, and takes the request's in-flight lock.
     ///
     /// # Errors
-    /// As [`request::verify`]; `CONTENTION` when another task has the request: two leaders must not wait for each other.
+    /// As [`request::verify`]; `CONTENTION` when another task has the request: two leaders must not wait for each
+    /// other.
     pub async fn from_leader(
         node: &Arc<Node>,
         leader: NodeName,

@@ -3,7 +3,7 @@
 use crate::node::{Node, now};
 use tally_audit::event::Origin;
 use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
-use tally_domain::time::{median_offset, describe_offset, format_offset};
+use tally_domain::time::{describe_offset, format_offset, median_offset};
 use tally_domain::{NodeName, Reason, Refusal};
 
 /// Adds a clock diagnosis to an error about a request's validity period. If most nodes' clocks differ from this node's,
@@ -17,7 +17,8 @@ pub fn with_diagnosis(node: &Node, refusal: Refusal, from: &Origin) -> Refusal {
     }
     let bundle = node.bundle();
     let statuses = bundle.roster().nodes.iter().map(|n| node.peers.status(&n.name));
-    let skew = median_offset(statuses.filter(|status| status.incarnation.is_some()).map(|status| status.clock_offset_ms));
+    let skew =
+        median_offset(statuses.filter(|status| status.incarnation.is_some()).map(|status| status.clock_offset_ms));
     if skew.unsigned_abs() <= ISSUED_AT_TOLERANCE_MS {
         return refusal.with("node", node.name().as_str()).with("node_time_ms", now().0.to_string());
     }

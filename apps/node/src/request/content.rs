@@ -8,10 +8,10 @@ use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::node::Node;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, Origin, EventBody};
+use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, Origin};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
@@ -28,7 +28,11 @@ const CONCURRENT_FETCHES: usize = 8;
 ///
 /// # Errors
 /// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
-pub async fn verify_with_content(node: &Arc<Node>, envelope: Envelope, from: &Origin) -> Result<VerifiedIntent, Refusal> {
+pub async fn verify_with_content(
+    node: &Arc<Node>,
+    envelope: Envelope,
+    from: &Origin,
+) -> Result<VerifiedIntent, Refusal> {
     let opened = admit::verify_intent(&node.bundle(), envelope)?;
     let intent = opened.intent();
     if matches!(from, Origin::Client(caller) if *caller != intent.client) {

@@ -7,19 +7,19 @@ use crate::node::logged_decisions::Decision;
 use crate::node::{Node, now};
 use crate::telemetry::metrics::names::REFUSALS;
 use std::sync::Arc;
-use tally_audit::event::{BucketSnapshot, Origin, EventBody};
+use tally_audit::event::{BucketSnapshot, EventBody, Origin};
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::ports::store::{ApprovalWrite, ReserveId, WriteBatch, PendingApprovalRow, Write};
+use tally_domain::ports::store::{ApprovalWrite, PendingApprovalRow, ReserveId, Write, WriteBatch};
 use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
 use tally_signer::admit::{self, VerifiedIntent, verdict};
 use tally_signer::hsm_sign;
-use tally_signer::retirement::RetirementRequest;
 use tally_signer::request::Operation as _;
+use tally_signer::retirement::RetirementRequest;
 use tally_signer::shares::ChangeShares;
 use tally_signer::tokens;
 use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap;
-use tally_tokenization::plaintext::{field_with_pan, contains_pan};
+use tally_tokenization::plaintext::{contains_pan, field_with_pan};
 
 /// Longest summary of a request in the log.
 const SUMMARY_MAX_CHARS: usize = 512;
@@ -28,7 +28,11 @@ const SUMMARY_MAX_CHARS: usize = 512;
 ///
 /// # Errors
 /// As [`verify_with_content`].
-pub async fn verify_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(VerifiedIntent, Origin), Refusal> {
+pub async fn verify_intent(
+    node: &Arc<Node>,
+    caller: ClientId,
+    envelope: Envelope,
+) -> Result<(VerifiedIntent, Origin), Refusal> {
     let origin = Origin::Client(caller);
     match verify_with_content(node, envelope.clone(), &origin).await {
         Ok(opened) => {
@@ -61,8 +65,9 @@ pub async fn refuse_unverified(node: &Arc<Node>, envelope: &Envelope, from: Orig
     }
 }
 
-/// Logs a permit and reserves the request ID for this intent. `extra_writes` holds other writes that must be durable before the
-/// work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for the log.
+/// Logs a permit and reserves the request ID for this intent. `extra_writes` holds other writes that must be durable
+/// before the work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for
+/// the log.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
@@ -238,7 +243,7 @@ pub async fn log_expired(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<(
     let at = now();
     let refuse = Write::Refuse { tenant: tenant.clone(), request, reason: reason.clone(), at };
     let end = Write::Approval(ApprovalWrite::End { tenant, request, at });
-    let ended = EventBody::SessionFailed { request_id: Some(request),  reason, culprit: None, missing: Vec::new() };
+    let ended = EventBody::SessionFailed { request_id: Some(request), reason, culprit: None, missing: Vec::new() };
     commit(node, WriteBatch { writes: vec![end, refuse], log_entries: vec![node.log_entry(ended)] }).await.map(|_| ())
 }
 

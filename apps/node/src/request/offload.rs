@@ -24,13 +24,18 @@ pub fn offload<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<
 
 /// Like `aside`, for a request that is pending approval.
 pub fn offload_for_row<W: Future>(node: &Node, row: &PendingApprovalRow, work: W) -> impl Future<Output = W::Output> {
-    let intent = Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
+    let intent =
+        Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
     offload_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
 }
 
 /// Runs `work`, offloading it if `is_large`.
 pub fn offload_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
-    if is_large { Either::Left(run_offloaded(&node.contents.decode_permits.0, Box::pin(work))) } else { Either::Right(work) }
+    if is_large {
+        Either::Left(run_offloaded(&node.contents.decode_permits.0, Box::pin(work)))
+    } else {
+        Either::Right(work)
+    }
 }
 
 /// Moves the thread's other tasks to another worker while `work` computes. The semaphore permit is held only during

@@ -2,7 +2,7 @@
 //! The stored result holds only the data needed for that, because a PSBT may be larger than a message between nodes and
 //! is already in the audit log.
 
-use super::{offload_if, content};
+use super::{content, offload_if};
 use crate::node::Node;
 use crate::wire;
 use prost::Message as _;

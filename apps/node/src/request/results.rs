@@ -1,6 +1,6 @@
 //! Verifies and stores the results of requests that other nodes have completed.
 
-use super::{offload, decisions, verify_forwarded, stored_result};
+use super::{decisions, offload, stored_result, verify_forwarded};
 use crate::disk::commit;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::last_signed::SigningRole;
@@ -38,8 +38,10 @@ async fn store(node: &Arc<Node>, opened: &VerifiedIntent, peer: NodeName, result
         return store_hsm_result(node, opened, origin, &held, &result).await;
     }
     let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
-    let received =
-        WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: vec![decisions::received(node, opened, origin)] };
+    let received = WriteBatch {
+        writes: vec![decisions::reserve_id(opened)],
+        log_entries: vec![decisions::received(node, opened, origin)],
+    };
     let batch = member::result_batch(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
     commit(node, batch).await?;
     // A node that took part in a single-call signature receives the result here.
@@ -63,7 +65,11 @@ async fn store_hsm_result(
     let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
     let completed = hsm_sign::verify_peer_result(subject, result)?;
     let entries = vec![decisions::received(node, opened, origin)];
-    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries }).await?;
+    commit(
+        node,
+        WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries },
+    )
+    .await?;
     node.record_signature(&held.record.name, SigningRole::Observer);
     Ok(())
 }
@@ -85,5 +91,7 @@ async fn store_card_result(
     }
     let done = complete(intent, result, now());
     let entries = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
-    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries }).await.map(|_| ())
+    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries })
+        .await
+        .map(|_| ())
 }

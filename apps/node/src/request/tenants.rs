@@ -58,7 +58,10 @@ mod tests {
                 }
             }
             if taken.len() == before {
-                return requesters.iter().map(|requester| taken.iter().filter(|holder| **holder == requester).count()).collect();
+                return requesters
+                    .iter()
+                    .map(|requester| taken.iter().filter(|holder| **holder == requester).count())
+                    .collect();
             }
         }
     }

@@ -4,7 +4,7 @@ use crate::approval::{DecodedRequest, check_open, decode_row, stored_approvals};
 use crate::disk::commit;
 use crate::node::approvals::{RequestName, SigningFailure};
 use crate::node::{Node, now};
-use crate::request::{offload_for_row, decisions};
+use crate::request::{decisions, offload_for_row};
 use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,10 @@ pub async fn maintain_pending(node: &Arc<Node>) {
     let rows = match node.store.pending_approvals() {
         Ok(rows) => rows,
         Err(error) => {
-            return tracing::warn!(reason = Refusal::from(error).reason.as_str(), "cannot read the requests that are pending approval");
+            return tracing::warn!(
+                reason = Refusal::from(error).reason.as_str(),
+                "cannot read the requests that are pending approval"
+            );
         }
     };
     node.approvals.track_only(&rows.iter().map(name).collect::<Vec<_>>());
@@ -67,7 +70,8 @@ pub async fn lead_if_approved(node: &Arc<Node>, row: &PendingApprovalRow) {
         let decoded = decode_row(node, row).await?;
         let approvals = stored_approvals(node, &row.tenant, row.request)?;
         let open = check_open(node, &row.tenant, row.request, &approvals).is_ok();
-        let approved = open && decoded.policy_query().approval_state(&node.bundle(), &approvals, now()) == ApprovalState::Approved;
+        let approved =
+            open && decoded.policy_query().approval_state(&node.bundle(), &approvals, now()) == ApprovalState::Approved;
         Ok::<_, Refusal>((decoded, approved))
     };
     let (decoded, approved) = match offload_for_row(node, row, review).await {

@@ -9,8 +9,8 @@ use crate::backup;
 use crate::disk::commit;
 use crate::disk::failpoint;
 use crate::limits;
-use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::cpu_burst::QueuedBurst;
+use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
 use crate::node::{Node, now};
 use crate::randomness;
@@ -29,13 +29,13 @@ use tally_domain::ports::store::Write;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_mpc::{KeyShare, Presigned};
 use tally_proto::v1;
-use tally_signer::reservations::BucketConflict;
 use tally_signer::keygen_session::SealRequest;
 use tally_signer::presign::{self, PresignSession};
+use tally_signer::reservations::BucketConflict;
 use tally_signer::result::SignResult;
 pub use tally_signer::session::FailedSession;
 use tally_signer::session::{self, Action, Failure, SessionError};
-use tally_signer::sign_session::{Event, SignSession, SignInputs};
+use tally_signer::sign_session::{Event, SignInputs, SignSession};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -124,7 +124,11 @@ pub(super) async fn drive_signature(
 }
 
 /// Starts a session that makes presignatures, and runs it as [`drive`] does.
-pub(super) async fn drive_presigning(node: &Arc<Node>, slot: MarkedSlot, start: presign::PresignInputs) -> Result<(), FailedSession> {
+pub(super) async fn drive_presigning(
+    node: &Arc<Node>,
+    slot: MarkedSlot,
+    start: presign::PresignInputs,
+) -> Result<(), FailedSession> {
     let (key, me, names) = (start.record.name.clone(), start.members.me().get(), start.members.names());
     let (session, actions) = PresignSession::start(start, &mut randomness::fresh_rng());
     drive(node, slot, key, me, names, session, actions).await
@@ -242,7 +246,10 @@ impl<M: SessionMachine> Driver<M> {
     /// Runs one turn: passes an event to the state machine and catches any panic. Unless the turn is cheap, it runs on
     /// a blocking thread. A failure ends the session within the turn, because the driver may have been dropped
     /// meanwhile and a ban must not be lost with it.
-    async fn step(self, event: OwnedEvent) -> Result<Result<(Self, Vec<Action<M::Output>>), CleanupTask>, FailedSession> {
+    async fn step(
+        self,
+        event: OwnedEvent,
+    ) -> Result<Result<(Self, Vec<Action<M::Output>>), CleanupTask>, FailedSession> {
         let locks = match &self.mark {
             Some(mark) => mark.begin_check().await,
             None => Ok(Vec::new()),
@@ -268,7 +275,8 @@ impl<M: SessionMachine> Driver<M> {
                 let mut rng = randomness::reseed_for_round().map_err(SessionError::Own)?;
                 machine.handle(event, now(), &mut rng)
             };
-            let outcome = if is_low_priority { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
+            let outcome =
+                if is_low_priority { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
             let stage = this.machine.waiting_for().0;
             // The wait time of a low-priority turn does not indicate overload.
             if !is_low_priority {

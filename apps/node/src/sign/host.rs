@@ -8,8 +8,8 @@ use super::pending_checks::{CheckMarker, MarkedSlot};
 use crate::approval::{self, cancel};
 use crate::disk::commit;
 use crate::limits;
-use crate::net::deadline;
 use crate::net::cpu_burst::QueuedBurst;
+use crate::net::deadline;
 use crate::node::inflight::Guard;
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::bans;
@@ -20,17 +20,17 @@ use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
+use tally_domain::ports::store::{AttemptRow, BanRow, Write, WriteBatch};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
-use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
+use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::boot::BootIdentity;
-use tally_signer::reservations::holds::Holds;
-use tally_signer::reservations::buckets::LimitBuckets;
 use tally_signer::freeze::Freezes;
 use tally_signer::host::{Host, KeyWithState, SessionKey};
 use tally_signer::presign::Pool;
+use tally_signer::reservations::buckets::LimitBuckets;
+use tally_signer::reservations::holds::Holds;
 use tally_signer::session::{Failure, Members};
 use tally_signer::sign_session::SignSession;
 
@@ -140,7 +140,12 @@ impl Host for NodeHost {
         self.node.checks.allow(&record.name, record.epoch, self.name(), peer)
     }
 
-    fn mark_check_pending(&self, marked: &mut MarkedSlot, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal> {
+    fn mark_check_pending(
+        &self,
+        marked: &mut MarkedSlot,
+        record: &KeyRecord,
+        peers: &[NodeName],
+    ) -> Result<Digest, Refusal> {
         Ok(marked.mark.insert(CheckMarker::new(&self.node, record, peers)?).id())
     }
 

@@ -1,9 +1,9 @@
 //! Signs with a key in this node's own HSM.
 
-use crate::pipeline::{self, Request, RunningRequest, Work};
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::last_signed::SigningRole;
 use crate::node::{Node, now};
+use crate::pipeline::{self, Request, RunningRequest, Work};
 use crate::wire::reply;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,12 @@ use tally_signer::request::ClearedPermit;
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
-pub async fn sign(node: &Arc<Node>, opened: VerifiedIntent, origin: Origin, held: HsmKeyEntry) -> Result<Vec<u8>, Refusal> {
+pub async fn sign(
+    node: &Arc<Node>,
+    opened: VerifiedIntent,
+    origin: Origin,
+    held: HsmKeyEntry,
+) -> Result<Vec<u8>, Refusal> {
     let admit = |node: &Node, opened, _: Option<&[u8]>| {
         let key = (&*held.record, held.state());
         Ok((admit_hsm_sign(opened, key, node.name(), &node.freezes.ledger(), &node.bundle(), now())?, SignInHsm))

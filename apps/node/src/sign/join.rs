@@ -32,7 +32,8 @@ pub async fn propose_sign(
     let attempt = Attempt(request.attempt);
     member::check_attempt_number(attempt)?;
     let approvals = wire::envelopes_in(request.approvals);
-    let opened = request::verify_forwarded(node, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    let opened =
+        request::verify_forwarded(node, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
     tracing::Span::current().record("request", opened.intent().request_id.to_string());
     epochs::check_same(node, &leader, &opened.intent().key, Epoch(request.epoch.max(1))).await?;
     let proposal = Proposal {
@@ -57,7 +58,10 @@ pub async fn propose_sign(
 }
 
 /// Runs this node's side of a session.
-async fn participate(node: Arc<Node>, JoinedSession { guards: held, inbox: slot, start, presigned }: JoinedSession<NodeHost>) {
+async fn participate(
+    node: Arc<Node>,
+    JoinedSession { guards: held, inbox: slot, start, presigned }: JoinedSession<NodeHost>,
+) {
     tracing::info!(attempt = start.attempt.0, "joins");
     let key = start.reserved.permit().subject().intent().key.clone();
     // The driver has logged the failure and told the other members.
@@ -74,7 +78,8 @@ async fn participate(node: Arc<Node>, JoinedSession { guards: held, inbox: slot,
 pub async fn vote(node: &Arc<Node>, leader: NodeName, request: v1::VoteRequest) -> Result<v1::VoteResponse, Refusal> {
     node.check_same_bundle(&leader, &request.bundle_digest)?;
     let approvals = wire::envelopes_in(request.approvals);
-    let opened = request::verify_forwarded(node, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    let opened =
+        request::verify_forwarded(node, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
     tracing::Span::current().record("request", opened.intent().request_id.to_string());
     let host = NodeHost::new(node);
     let vote_request = member::begin_vote(&host, &opened, &request.vote)?;
@@ -85,9 +90,11 @@ pub async fn vote(node: &Arc<Node>, leader: NodeName, request: v1::VoteRequest) 
     epochs::catch_up_if_signers_differ(node, &leader, &opened.intent().key, &vote_request.body.signers).await;
     let key = request::get_or_fetch_key(node, &leader, &opened.intent().key).await;
     Ok(match offload(node, opened.intent(), member::vote(&host, leader, &opened, key, vote_request)).await? {
-        VoteOutcome::Vote(vote) => {
-            v1::VoteResponse { vote: Some(wire::signed_message_out(&vote)), in_the_way: Vec::new(), leaf: node.last_log_entry() }
-        }
+        VoteOutcome::Vote(vote) => v1::VoteResponse {
+            vote: Some(wire::signed_message_out(&vote)),
+            in_the_way: Vec::new(),
+            leaf: node.last_log_entry(),
+        },
         VoteOutcome::Conflict(conflicts) => {
             v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None }
         }

@@ -8,7 +8,7 @@ use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Permit;
 use tally_signer::direct::{Offer, Reply};
-use tally_signer::member::{ProposedPresignature, Proposal, ProposalResponse, Reports};
+use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Reports};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
 pub(super) fn proposal_out(node: &Node, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
@@ -38,11 +38,18 @@ pub(super) fn presigned_in(
         return Ok(None);
     }
     let presignature = Digest::from_slice(presignature).ok_or_else(|| Refusal::malformed("presignature"))?;
-    Ok(Some(ProposedPresignature { presignature, offer: offer.map(|offer| offer_in(node, leader, offer)).transpose()? }))
+    Ok(Some(ProposedPresignature {
+        presignature,
+        offer: offer.map(|offer| offer_in(node, leader, offer)).transpose()?,
+    }))
 }
 
 pub(super) fn offer_out(node: &Node, offer: &Offer) -> v1::Offer {
-    v1::Offer { vote: Some(wire::signed_message_out(&offer.vote)), opening: offer.opening.to_vec(), leaf: node.last_log_entry() }
+    v1::Offer {
+        vote: Some(wire::signed_message_out(&offer.vote)),
+        opening: offer.opening.to_vec(),
+        leaf: node.last_log_entry(),
+    }
 }
 
 /// Parses an offer, and keeps the signed log position that came with its vote.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, WriteBatch, Store, StoreError, Write};
+use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Store, StoreError, Write, WriteBatch};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, Refusal};
 use tally_mpc::Fault;
 use tally_signer::boot::BootIdentity;
@@ -120,7 +120,13 @@ impl Drop for CheckMarker {
                 let (node, session) = (self.node.clone(), self.id);
                 runtime.spawn(async move {
                     // If this write fails, the shutdown removes the mark.
-                    drop(commit(&node, WriteBatch { writes: vec![Write::CheckDone { session }], log_entries: Vec::new() }).await);
+                    drop(
+                        commit(
+                            &node,
+                            WriteBatch { writes: vec![Write::CheckDone { session }], log_entries: Vec::new() },
+                        )
+                        .await,
+                    );
                     node.checks.close();
                 });
             }
@@ -132,7 +138,11 @@ impl Drop for CheckMarker {
 ///
 /// # Errors
 /// As [`commit`]. The session then keeps its mark.
-pub async fn commit_and_remove(node: &Node, mut batch: WriteBatch, mark: &mut Option<CheckMarker>) -> Result<(), Refusal> {
+pub async fn commit_and_remove(
+    node: &Node,
+    mut batch: WriteBatch,
+    mark: &mut Option<CheckMarker>,
+) -> Result<(), Refusal> {
     batch.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
     commit(node, batch).await?;
     mark.take().into_iter().for_each(CheckMarker::set_removed);
@@ -165,7 +175,8 @@ pub async fn drain_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
 pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result<(), StoreError> {
     let marks = store.pending_checks()?;
     let groups: BTreeSet<_> = marks.iter().map(|mark| (&mark.key, &mark.peers)).collect();
-    let pairs: BTreeSet<_> = groups.iter().flat_map(|(key, peers)| peers.iter().map(move |peer| (*key, peer))).collect();
+    let pairs: BTreeSet<_> =
+        groups.iter().flat_map(|(key, peers)| peers.iter().map(move |peer| (*key, peer))).collect();
     if marks.is_empty() {
         return Ok(());
     }

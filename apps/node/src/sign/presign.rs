@@ -41,7 +41,8 @@ pub async fn maintain(node: Arc<Node>) {
 async fn fill(node: &Node, host: &NodeHost) {
     let mut failing = HashMap::new();
     loop {
-        let shortfalls = if node.check_can_participate().is_ok() { node.presignatures.shortfalls(now()) } else { Vec::new() };
+        let shortfalls =
+            if node.check_can_participate().is_ok() { node.presignatures.shortfalls(now()) } else { Vec::new() };
         failing.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
         let mut is_behind = false;
         for (key, count) in shortfalls {

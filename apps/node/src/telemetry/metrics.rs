@@ -1,7 +1,7 @@
 //! The node's metrics. Counting takes a lock for nanoseconds; gauges are read when a collector asks.
 
-pub mod names;
 pub mod hsm;
+pub mod names;
 
 use crate::timings::Task;
 use names::{Kind, Metric, TABLE};
@@ -58,7 +58,9 @@ impl<M: Clone> Series<M> {
     }
 
     fn with_labels(&self, metric: &Metric, values: &[&str]) -> M {
-        let named = |label_values: &[&str]| metric.labels.iter().copied().zip(label_values.iter().map(|v| (*v).to_owned())).collect();
+        let named = |label_values: &[&str]| {
+            metric.labels.iter().copied().zip(label_values.iter().map(|v| (*v).to_owned())).collect()
+        };
         let labels: Labels = named(values);
         if let Some(existing) = self.family.get(&labels) {
             return existing.clone();

@@ -124,8 +124,8 @@ impl<S> tower::Layer<S> for TraceLayer {
     }
 }
 
-/// Codes of gRPC that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable, data loss
-/// (OpenTelemetry's conventions for RPC spans).
+/// Codes of gRPC that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable, data
+/// loss (OpenTelemetry's conventions for RPC spans).
 const SERVER_ERROR_CODES: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
 impl<S, B, R> Service<http::Request<B>> for TraceService<S>

@@ -4,9 +4,9 @@
 mod tasks;
 
 use crate::hsm_backup;
-use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, now};
+use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::vault;
 use crate::vault::issue::{Card, card, subject};
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use tally_domain::reason::Class;
 use tally_domain::token::CardToken;
 use tally_domain::{Action, Digest, Intent, Reason, Refusal, SecretBytes, Subject};
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::request::{Permit, ClearedPermit};
+use tally_signer::request::{ClearedPermit, Permit};
 use tally_signer::tokens::{admit_token, check_commitment};
-use tally_tokenization::lifecycle::{TokenLifecycle, NotUsable, StoredLifecycle};
+use tally_tokenization::lifecycle::{NotUsable, StoredLifecycle, TokenLifecycle};
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Call as Order, TokenCall};
 use tasks::Worker;
@@ -58,7 +58,8 @@ impl AttachedCard {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain.
 pub async fn call(call: Call, action: Action, attached: AttachedCard) -> Result<Reply, Refusal> {
-    pipeline::run(call.verify(action).await?, move |node, opened, previous| admit(node, opened, previous, &attached)).await
+    pipeline::run(call.verify(action).await?, move |node, opened, previous| admit(node, opened, previous, &attached))
+        .await
 }
 
 /// Decides on a call or a stream, and loads its domain.
@@ -138,8 +139,10 @@ impl Work for CardCall {
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         // A restore must not undo these calls, so their responses wait for the backup, even on a retry.
-        let needs_backup =
-            matches!(started.operation().call, Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. });
+        let needs_backup = matches!(
+            started.operation().call,
+            Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. }
+        );
         let worker = Worker { node, loaded: self.loaded, started, running };
         let message = match self.task {
             Task::Reveal(row, form) => return worker.reveal(*row, form).await,
@@ -193,5 +196,8 @@ fn unusable_reason(cause: NotUsable) -> Reason {
 }
 
 fn lifecycle_of(row: &TokenRow) -> TokenLifecycle {
-    TokenLifecycle::at(StoredLifecycle { state: row.state, expires_at: row.expires_at, uses_left: row.uses_left }, now())
+    TokenLifecycle::at(
+        StoredLifecycle { state: row.state, expires_at: row.expires_at, uses_left: row.uses_left },
+        now(),
+    )
 }

@@ -11,7 +11,7 @@ use tally_domain::ports::store::tokens::{DomainKek, KekKind, NewDomain, WrappedK
 use tally_domain::token::DataKeyNumber;
 use tally_domain::{KekNumber, KeyName, Reason, Refusal, UnixMillis};
 use tally_tokenization::bind::data_key_aad;
-use tally_tokenization::spec::{Checked, Reversibility, Mode};
+use tally_tokenization::spec::{Checked, Mode, Reversibility};
 
 /// Bytes of a data key: AES-256.
 const DATA_KEY_BYTES: usize = 32;
@@ -124,7 +124,8 @@ impl From<CreateError> for Refusal {
 /// Creates an encrypting KEK in all of the node's HSMs or in none. If only the primary had it, the domain would be lost
 /// with the primary, without warning.
 async fn sealing_kek(node: &Node, id: KekId) -> Result<(), CreateError> {
-    let created = hsm_backup::create::kek(node, id).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+    let created =
+        hsm_backup::create::kek(node, id).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
     let Some(transfer) = created.transfer else { return Ok(()) };
     let cause = match node.hsm.replicate_kek(id, transfer).await {
         Ok(check_value) if check_value == created.check_value => return Ok(()),
@@ -137,7 +138,8 @@ async fn sealing_kek(node: &Node, id: KekId) -> Result<(), CreateError> {
 
 /// As `sealing_kek`, for a key that serves a single domain.
 async fn vault_key(node: &Node, key: VaultKey) -> Result<(), CreateError> {
-    let created = hsm_backup::create::vault_key(node, key).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+    let created =
+        hsm_backup::create::vault_key(node, key).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
     let Some(transfer) = created else { return Ok(()) };
     let Err(cause) = node.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
     warn_if_not_destroyed(node.hsm.destroy_vault_key(key).await);

@@ -1,8 +1,8 @@
 //! Changes this node's token domains. Long work, such as a rotation, continues in the background.
 
 use crate::hsm_backup;
-use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, now};
+use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::vault;
 use crate::vault::LoadedDomain;
 use prost::Message as _;

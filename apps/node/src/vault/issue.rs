@@ -1,14 +1,14 @@
 //! Issues card tokens: generates them, encrypts and fingerprints the card numbers, and stores the rows. If some
 //! conflict with stored rows, it resolves the conflicts and retries.
 
-use super::{fingerprints, encrypt};
+use super::{encrypt, fingerprints};
 use crate::disk::{CommitError, write};
 use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, fresh_rng, now};
 use std::sync::Arc;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
-use tally_domain::ports::store::{WriteBatch, StoreError, Write};
-use tally_domain::token::{Reuse, CardToken};
+use tally_domain::ports::store::{StoreError, Write, WriteBatch};
+use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{ClientId, Reason, Refusal, Subject};
 use tally_tokenization::Pan;
 use tally_tokenization::format::GenerateError;
@@ -134,7 +134,8 @@ impl Issuance {
             let of_key = fingerprints(node, &self.loaded, key, &pans).await?;
             prints.iter_mut().zip(of_key).for_each(|(all, print)| all.push((key.number, print)));
         }
-        let rows: Vec<(&CardToken, &Pan)> = generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
+        let rows: Vec<(&CardToken, &Pan)> =
+            generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
         let seals = encrypt(node, &self.loaded, &rows).await?;
         let at = now();
         let mut new = Vec::with_capacity(generated.len());
@@ -158,7 +159,8 @@ impl Issuance {
         Ok(())
     }
 
-    /// Stores the cards and returns their outcomes. `build_batch` builds the write batch from their writes and outcomes.
+    /// Stores the cards and returns their outcomes. `build_batch` builds the write batch from their writes and
+    /// outcomes.
     ///
     /// # Errors
     /// An error that applies to all cards, such as `STORAGE`, `FROZEN` or `TOKEN_DOMAIN_SUSPENDED`.
@@ -194,7 +196,11 @@ impl Issuance {
         all.into_iter().map(|result| result.unwrap_or(IssueOutcome::Refused(Reason::Bug.into()))).collect()
     }
 
-    async fn resolve_conflicts(&mut self, node: &Arc<Node>, conflicts: Vec<(usize, TokenConflict)>) -> Result<(), Refusal> {
+    async fn resolve_conflicts(
+        &mut self,
+        node: &Arc<Node>,
+        conflicts: Vec<(usize, TokenConflict)>,
+    ) -> Result<(), Refusal> {
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
         for (at, conflict) in conflicts {

@@ -1,7 +1,7 @@
 //! Background maintenance of token domains: rotates keys page by page, destroys keys that are marked for destruction,
 //! purges deleted domains, and evicts data keys from memory. All of this resumes after a crash.
 
-use super::{DecryptedRow, domain_of, fingerprints, scrub_wal, decrypt, encrypt};
+use super::{DecryptedRow, decrypt, domain_of, encrypt, fingerprints, scrub_wal};
 use crate::disk::commit;
 use crate::node::backoff::Backoff;
 use crate::node::vaults::LoadedDomain;
@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::ports::hsm::{SealParams, StrictKey, VaultKey};
 use tally_domain::ports::store::tokens::{
-    CursorWrite, KeyToDestroy, KekKind, KeyWrite, ResealedCard, RotationKind, RotationRow, TokenRow, VaultWrite, WrappedKey,
+    CursorWrite, KekKind, KeyToDestroy, KeyWrite, ResealedCard, RotationKind, RotationRow, TokenRow, VaultWrite,
+    WrappedKey,
 };
-use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, TokenDomain, VersionState};
 use tally_domain::{KeyName, Reason, Refusal};
 use tally_signer::freeze::unless_frozen;
@@ -172,7 +173,12 @@ async fn rotate(node: &Arc<Node>, domain: &TokenDomain, key_kind: RotationKind) 
 
 /// Moves one page of rows to the new key, and advances the cursor in the same write batch. Finishes the rotation if no
 /// rows are left.
-async fn rotate_page(node: &Arc<Node>, domain: &TokenDomain, key_kind: RotationKind, running: Running) -> Result<(), Refusal> {
+async fn rotate_page(
+    node: &Arc<Node>,
+    domain: &TokenDomain,
+    key_kind: RotationKind,
+    running: Running,
+) -> Result<(), Refusal> {
     let loaded = node.vaults.load(domain)?;
     let name = loaded.name()?;
     let rows = node.vaults.store.tokens(domain, running.after(), PAGE_TOKENS)?;

@@ -10,7 +10,7 @@ use rand::Rng as _;
 use std::collections::BTreeMap;
 use tally_domain::ports::hsm::{PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey};
 use tally_domain::ports::store::tokens::{DataKeyRow, IndexKeyRow, SealedCard, TokenRow, WrappedKey};
-use tally_domain::token::{DataKeyNumber, Fingerprint, CardToken};
+use tally_domain::token::{CardToken, DataKeyNumber, Fingerprint};
 use tally_domain::{Reason, Refusal, SecretBytes};
 use tally_tokenization::Pan;
 use tally_tokenization::bind::{index_input, row_aad};
@@ -40,7 +40,11 @@ pub async fn fingerprints(
 ///
 /// # Errors
 /// `HSM`, `TAMPERED`.
-pub async fn encrypt(node: &Node, loaded: &LoadedDomain, rows: &[(&CardToken, &Pan)]) -> Result<Vec<Option<SealedCard>>, Refusal> {
+pub async fn encrypt(
+    node: &Node,
+    loaded: &LoadedDomain,
+    rows: &[(&CardToken, &Pan)],
+) -> Result<Vec<Option<SealedCard>>, Refusal> {
     let (Some(mode), Some(key)) = (loaded.mode(), loaded.current_data_key()) else {
         return Ok(rows.iter().map(|_| None).collect());
     };
@@ -66,7 +70,9 @@ pub async fn encrypt(node: &Node, loaded: &LoadedDomain, rows: &[(&CardToken, &P
             return Err(Reason::Hsm.into());
         }
         all.extend(
-            seals.into_iter().map(|RowCiphertext { iv, ciphertext }| Some(SealedCard { key: key.number, iv, ciphertext })),
+            seals
+                .into_iter()
+                .map(|RowCiphertext { iv, ciphertext }| Some(SealedCard { key: key.number, iv, ciphertext })),
         );
     }
     Ok(all)

@@ -3,9 +3,9 @@
 
 use crate::disk::{CommitError, write};
 use crate::hsm_backup;
-use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::node::inflight::Guard;
 use crate::node::{Node, now};
+use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::vault;
 use crate::vault::DecryptedRow;
 use crate::vault::call::{CardCall, decide, usable_row};
@@ -21,7 +21,7 @@ use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::request::ClearedPermit;
-use tally_signer::tokens::{TokenOutcome, STREAM_OPENED};
+use tally_signer::tokens::{STREAM_OPENED, TokenOutcome};
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Call, TokenCall};
@@ -72,7 +72,8 @@ impl Work for OpenStream {
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         if running.previous_result.is_some() {
-            return Err(Refusal::new(Reason::RequestIdConflict).with("detail", "an intent can open only one stream; use a new request ID"));
+            return Err(Refusal::new(Reason::RequestIdConflict)
+                .with("detail", "an intent can open only one stream; use a new request ID"));
         }
         running.record(started.open_stream_batch(now())).await?;
         running.announce_if_approved(STREAM_OPENED);
@@ -240,7 +241,8 @@ impl CardStream {
         node: &Arc<Node>,
         results: &[Result<(CardToken, DecryptedRow), Refusal>],
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let tokens: Vec<&CardToken> = results.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
+        let tokens: Vec<&CardToken> =
+            results.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
         let refused = results.len() - tokens.len();
         match self.record_uses(node, &tokens, refused).await {
             Ok(()) => Ok(results.iter().map(|_| Ok(())).collect()),
@@ -268,7 +270,12 @@ impl CardStream {
             .iter()
             .map(|token| Write::Vault(VaultWrite::Use { domain: domain.clone(), token: (*token).clone(), at: now() }));
         let [rows, refused] = [tokens.len() + refused, refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
-        let outcome = TokenOutcome { tokens: tokens.iter().map(|token| (*token).clone()).collect(), rows, refused, created: None };
+        let outcome = TokenOutcome {
+            tokens: tokens.iter().map(|token| (*token).clone()).collect(),
+            rows,
+            refused,
+            created: None,
+        };
         write(node, self.started.batch(uses.collect(), outcome, None, &node.boot, now())).await
     }
 }
@@ -288,7 +295,9 @@ fn revealed(index: u64, row: Result<(CardToken, DecryptedRow), Refusal>, form: F
     let empty = v1::RevealedRow { index, value: Vec::new(), reason: String::new(), detail: String::new() };
     match row {
         // A copy for the wire, which the transport frees without erasing it.
-        Ok((_, DecryptedRow::Pan(pan))) => v1::RevealedRow { value: vault::revealed_bytes(pan, form).expose().to_vec(), ..empty },
+        Ok((_, DecryptedRow::Pan(pan))) => {
+            v1::RevealedRow { value: vault::revealed_bytes(pan, form).expose().to_vec(), ..empty }
+        }
         Ok(_) => v1::RevealedRow { reason: Reason::Bug.as_str().into(), ..empty },
         Err(refusal) => v1::RevealedRow { reason: refusal.reason.as_str().into(), detail: detail(&refusal), ..empty },
     }

@@ -5,7 +5,7 @@
 
 use prost::Message;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, SealedCard, VaultWrite};
-use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, WriteBatch, Write};
+use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, Write, WriteBatch};
 use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, TokenDomain};
 use tally_domain::{Action, Digest, DomainName, KekNumber, KeyName, RequestId, Subject, Tenant, UnixMillis};
 use tally_domain::{ClientId, token::CardToken};
@@ -214,8 +214,10 @@ fn write_in(EncodedWrite { at, name, kind }: &EncodedWrite, tenant: Tenant, requ
 }
 
 fn token_out(new: &NewToken) -> PutToken {
-    let sealed =
-        |sealed: &SealedCard| VersionedBytes { number: sealed.key.0, bytes: [&sealed.iv[..], &sealed.ciphertext].concat() };
+    let sealed = |sealed: &SealedCard| VersionedBytes {
+        number: sealed.key.0,
+        bytes: [&sealed.iv[..], &sealed.ciphertext].concat(),
+    };
     let (bucket, tokens_max) = new.bucket.clone().unzip();
     PutToken {
         token: new.token.as_str().into(),
@@ -245,7 +247,9 @@ fn token_in(put: &PutToken) -> Option<NewToken> {
             Some(SealedCard { key: DataKeyNumber(*number), iv: *iv, ciphertext: ciphertext.to_vec() })
         }
     };
-    let fingerprint = |fingerprint: &VersionedBytes| Some((IndexKeyNumber(fingerprint.number), Fingerprint(fingerprint.bytes[..].try_into().ok()?)));
+    let fingerprint = |fingerprint: &VersionedBytes| {
+        Some((IndexKeyNumber(fingerprint.number), Fingerprint(fingerprint.bytes[..].try_into().ok()?)))
+    };
     Some(NewToken {
         token: CardToken::parse(&put.token).ok()?,
         sealed,

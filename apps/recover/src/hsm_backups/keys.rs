@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{
 };
 use std::collections::BTreeMap;
 use tally_domain::ports::store::hsm_backup::{CardImage, DomainImage};
-use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
 use tally_domain::{Digest, HsmScheme, Material, PublicKey, SecretBytes};
 use tally_recovery::hsm_backup::{KeyFile, Reader};
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
@@ -49,7 +49,8 @@ pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String
         (Material::Kek { .. }, _) => {
             // An HSM that generates its own IVs cannot compute a check value, and records zeros.
             for version in file.image.versions.iter().filter(|version| version.check_value != [0; 3]) {
-                let matches_check_value = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
+                let matches_check_value =
+                    |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
                 ensure!(
                     keys.get(&version.object).is_none_or(matches_check_value),
                     "version {} of the KEK does not match its recorded check value",
@@ -113,7 +114,8 @@ impl Domain {
                 let framed = cipher(kek.expose()).and_then(|kek| decrypt(&kek, iv, aad, sealed));
                 framed.and_then(|framed| cipher(framed.expose().get(BLOB_DIGEST_BYTES..)?))
             };
-            data_keys.insert(key.number, decrypted.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
+            data_keys
+                .insert(key.number, decrypted.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
         }
         let index_keys = image.index_keys.iter().filter_map(|key| Some((key.number, keys.get(&key.object)?)));
         let index_keys = index_keys.map(|(number, key)| (number, hmac::Key::new(hmac::HMAC_SHA256, key.expose())));

@@ -56,7 +56,8 @@ impl Draft {
         let bad = |want| ClientError::Order { field: "statement", want };
         let read =
             Envelope::decode(response).ok().and_then(|envelope| Some((Attestation::claimed(&envelope)?, envelope)));
-        let (attestation, envelope) = read.ok_or(bad("it must be a binary protobuf Envelope that contains a SourceStatementBody"))?;
+        let (attestation, envelope) =
+            read.ok_or(bad("it must be a binary protobuf Envelope that contains a SourceStatementBody"))?;
         if attestation.subject != self.intent.subject_digest() {
             return Err(bad("the attestation must be about this request; query the risk provider for each request"));
         }

@@ -70,8 +70,10 @@ impl SignedIntent {
         let envelope: Envelope = prost::Message::decode(bytes).map_err(|_| bad())?;
         let mut intent = Intent::open(&envelope, &profile.intent_key()?.verifying_key()).map_err(|_| bad())?;
         if intent.detached.is_some() {
-            intent =
-                StoredContent::decode(bytes).ok().and_then(|stored| intent.attach(stored.content).ok()).ok_or_else(bad)?;
+            intent = StoredContent::decode(bytes)
+                .ok()
+                .and_then(|stored| intent.attach(stored.content).ok())
+                .ok_or_else(bad)?;
         }
         Ok(Self { intent, envelope })
     }

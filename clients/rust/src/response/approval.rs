@@ -2,7 +2,7 @@
 
 use super::BadField;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{ClientId, Digest, KeyName, NodeName, ApproverName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
 /// A request that is pending approval.

@@ -1,7 +1,7 @@
 //! Policy bundles, as nodes describe them.
 
 use super::freeze::acknowledgements;
-use super::{BadField, Acknowledgements, non_empty};
+use super::{Acknowledgements, BadField, non_empty};
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_proto::v1;
@@ -81,7 +81,8 @@ pub struct VetoedBundle {
 
 pub(crate) fn proposed(r: v1::ProposeResponse) -> Result<Proposed, BadField> {
     let (votes_needed, votes) = (r.votes_needed, r.votes);
-    let not_active = non_empty(r.reason).map(|reason| NotActive { reason, votes_needed, votes, waits_for: r.waits_for });
+    let not_active =
+        non_empty(r.reason).map(|reason| NotActive { reason, votes_needed, votes, waits_for: r.waits_for });
     Ok(Proposed { proposal: proposal(r.proposal)?, told: acknowledgements(r.told)?, not_active })
 }
 

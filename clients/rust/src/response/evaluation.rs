@@ -3,7 +3,7 @@
 use super::bundle::name;
 use super::{BadField, non_empty};
 use tally_domain::activation::BundleName;
-use tally_domain::{Digest, ApproverName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, Digest, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
 /// A bundle's decision on a request. Only auditors receive the fields from `rules` onward, except `uncounted`.

@@ -51,7 +51,11 @@ pub struct Unfrozen {
 }
 
 pub(crate) fn frozen(r: v1::FreezeResponse) -> Result<Frozen, BadField> {
-    Ok(Frozen { freeze: freeze(r.freeze.ok_or(BadField("freeze"))?)?, rule: non_empty(r.rule), told: acknowledgements(r.told)? })
+    Ok(Frozen {
+        freeze: freeze(r.freeze.ok_or(BadField("freeze"))?)?,
+        rule: non_empty(r.rule),
+        told: acknowledgements(r.told)?,
+    })
 }
 
 pub(crate) fn unfrozen(r: v1::UnfreezeResponse) -> Result<Unfrozen, BadField> {

@@ -2,7 +2,7 @@
 
 use super::BadField;
 use std::collections::BTreeMap;
-use tally_domain::{Digest, Interval, LimitId, BucketId, NodeName, UnixMillis};
+use tally_domain::{BucketId, Digest, Interval, LimitId, NodeName, UnixMillis};
 use tally_proto::v1;
 
 /// The usage of each velocity limit, according to one node.
@@ -178,7 +178,11 @@ mod tests {
 
     #[test]
     fn reservations_from_all_nodes_are_merged_without_double_counting() {
-        let all = together(&[limits_info(&[(0, 10, 7), (50, 60, 3)]), limits_info(&[(5, 20, 9)]), limits_info(&[(20, 25, 8)])]);
+        let all = together(&[
+            limits_info(&[(0, 10, 7), (50, 60, 3)]),
+            limits_info(&[(5, 20, 9)]),
+            limits_info(&[(20, 25, 8)]),
+        ]);
         let line = &all[0].lines[0];
         assert_eq!((all.len(), all[0].lines.len(), line.used(), line.next_free()), (1, 1, 35, Some(UnixMillis(3))));
         assert_eq!(line.taken.len(), 2);

@@ -1,8 +1,8 @@
 //! Nodes and the policy that they hold.
 
-use super::state_sync::{StateSyncInfo, state_sync};
 use super::load::{PresignatureStock, presignatures, work};
 use super::signers::{certificate, key_signers};
+use super::state_sync::{StateSyncInfo, state_sync};
 use super::{BadField, CertificateInfo, FreezeInfo, KeySigners, WorkInfo, freezes};
 use std::collections::BTreeMap;
 use tally_domain::roster::NodeRole;

@@ -1,6 +1,6 @@
 //! Requests and their results.
 
-use super::{BadField, PendingInfo, ApprovalInfo};
+use super::{ApprovalInfo, BadField, PendingInfo};
 use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::QuorumCertificate;

@@ -1,7 +1,7 @@
 use crate::files::Files;
-use crate::servers::{Home, Script, hanging, closed_endpoint, signed, start};
+use crate::servers::{Home, Script, closed_endpoint, hanging, signed, start};
 use std::time::Duration;
-use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, RequestParams, Profile, SignedIntent};
+use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, Profile, RequestParams, SignedIntent};
 use tally_domain::{KeyName, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::batch_sign_response::Outcome;
@@ -142,7 +142,12 @@ async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
     for broken in [
         vec![batch_response(1, Outcome::Signed(signed(7))), denied(), shed(), Err(Status::unavailable("gone"))],
         // A response with an unknown index also ends the stream.
-        vec![denied(), batch_response(1, Outcome::Signed(signed(7))), shed(), batch_response(4, Outcome::Signed(signed(9)))],
+        vec![
+            denied(),
+            batch_response(1, Outcome::Signed(signed(7))),
+            shed(),
+            batch_response(4, Outcome::Signed(signed(9))),
+        ],
         // The node has stopped: it ends the stream in good order.
         vec![shed(), denied(), batch_response(1, Outcome::Signed(signed(7)))],
     ] {
@@ -160,7 +165,8 @@ async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
     }
     // A response without an outcome is reported as malformed, as for a unary call.
     let none = v1::BatchSignResponse { index: 2, outcome: None };
-    *script.batch.lock().unwrap() = Some(vec![Ok(none), denied(), shed(), batch_response(1, Outcome::Signed(signed(7)))]);
+    *script.batch.lock().unwrap() =
+        Some(vec![Ok(none), denied(), shed(), batch_response(1, Outcome::Signed(signed(7)))]);
     let outcomes = client.batch_sign(&intents).await;
     assert!(matches!(outcomes[2], Err(ClientError::Answer { field: "outcome", .. })), "{outcomes:?}");
     // Without a stream, each intent is sent separately. Once one runs out of attempts, the rest are not sent.

@@ -1,7 +1,7 @@
 use crate::files::Files;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_client::{ClientError, RequestParams, Profile, SignedIntent, VALIDITY_MS};
+use tally_client::{ClientError, Profile, RequestParams, SignedIntent, VALIDITY_MS};
 use tally_domain::dsse::SigningKey;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;

@@ -2,7 +2,7 @@
 
 use crate::files::Files;
 use crate::servers::{Script, start};
-use tally_client::{Client, Exit, RequestParams, Profile, RequestState, SignedIntent};
+use tally_client::{Client, Exit, Profile, RequestParams, RequestState, SignedIntent};
 use tally_domain::{Action, ExactAction, KeyName, Purpose, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::KeyService;
@@ -74,7 +74,8 @@ async fn a_request_with_an_unknown_action_is_read() {
 #[test]
 fn a_stored_intent_keeps_its_exact_action() {
     let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
-    let params = |word| RequestParams::exact(ExactAction::new(word, Action::Reveal), name(), Purpose::Tokenize, vec![1]);
+    let params =
+        |word| RequestParams::exact(ExactAction::new(word, Action::Reveal), name(), Purpose::Tokenize, vec![1]);
     let stored = params("later").seal(&profile).unwrap().to_bytes();
     let sealed = SignedIntent::from_bytes(&stored, &profile).unwrap();
     assert_eq!((sealed.intent().action, sealed.intent().exact_action().as_str()), (Action::Reveal, "later"));

@@ -1,5 +1,5 @@
 use crate::files::Files;
-use tally_client::{Client, ClientError, Exit, RequestParams, Profile, ProfileError};
+use tally_client::{Client, ClientError, Exit, Profile, ProfileError, RequestParams};
 use tally_domain::KeyName;
 
 fn valid_files() -> Files {
@@ -68,7 +68,8 @@ async fn approver_only_profile_needs_no_intent_key_and_cannot_submit_requests() 
     let text = std::fs::read_to_string(files.path()).unwrap();
     files.write("profile.toml", &text.replace("intent_key = \"intent.key\"\n", ""), 0o644);
     let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
-    let error = client.seal(RequestParams::sign_message(KeyName::parse("hot").unwrap(), b"hello".to_vec())).unwrap_err();
+    let error =
+        client.seal(RequestParams::sign_message(KeyName::parse("hot").unwrap(), b"hello".to_vec())).unwrap_err();
     assert!(matches!(error, ClientError::Order { field: "profile", .. }), "{error:?}");
     assert!(error.to_string().contains("intent_key"));
 }

@@ -5,7 +5,7 @@ use crate::servers::{Script, closed_endpoint, start};
 use prost::Message as _;
 use serde_json::Value;
 use std::time::Duration;
-use tally_client::{Client, ClientError, Exit, RequestParams, Profile, Refused};
+use tally_client::{Client, ClientError, Exit, Profile, Refused, RequestParams};
 use tally_domain::dsse::SigningKey;
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{DerivationPath, Intent, KeyName, Reason, RequestId, UnixMillis};
@@ -83,7 +83,8 @@ async fn calls_match_the_test_vectors() {
         }
         files.profile(&endpoints);
         let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
-        let intent = client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
+        let intent =
+            client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
         let outcome = match client.sign(&intent).await {
             Ok(_) => "signed".into(),
             Err(error) => {

@@ -120,7 +120,8 @@ impl ProcessState {
                 } else {
                     state.last.pin
                 };
-                let unknown = HsmStatus { sessions: 0, hung: 0, queued: 0, last_signed_ms_ago: None, ..state.last.clone() };
+                let unknown =
+                    HsmStatus { sessions: 0, hung: 0, queued: 0, last_signed_ms_ago: None, ..state.last.clone() };
                 HsmStatus { breaker, pin, fault: Some(fault), latencies: Vec::new(), ..unknown }
             }
         };

@@ -1,6 +1,6 @@
 //! The usage of limits that is logged with a decision.
 
-use tally_domain::{LimitId, BucketId, UnixMillis};
+use tally_domain::{BucketId, LimitId, UnixMillis};
 
 /// The usage of a limit bucket, as known to a node when it decided on a request charged to that bucket. It only
 /// explains the decision. Votes and quorum certificates prove the charges.

@@ -1,6 +1,6 @@
 //! Maps an audit log entry to its request.
 
-use super::{Event, ApprovalPending, EventBody};
+use super::{ApprovalPending, Event, EventBody};
 use tally_domain::boot::SignedMessage;
 use tally_domain::cancel::Cancellation;
 use tally_domain::key::KeyRecord;
@@ -18,8 +18,12 @@ impl Event {
             EventBody::Wrapped(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
             EventBody::KekCreated(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
             EventBody::TokensUsed(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
-            EventBody::KekChanged(event) => event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id)),
-            EventBody::DomainChanged(event) => event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id)),
+            EventBody::KekChanged(event) => {
+                event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id))
+            }
+            EventBody::DomainChanged(event) => {
+                event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id))
+            }
             EventBody::ApproverDecided { approval } => {
                 let decision = Approval::read_checked(approval).ok()?;
                 with_tenant(&decision.tenant, &decision.request_id)

@@ -10,7 +10,7 @@ mod kek;
 mod token;
 mod verdict;
 
-use super::{BadLogEntry, Event, ENTRY_VERSION, Origin, EventBody};
+use super::{BadLogEntry, ENTRY_VERSION, Event, EventBody, Origin};
 use fields::{digest, key, node, request_id, tenant};
 use tally_domain::boot::SignedMessage;
 use tally_domain::detached::ContentId;
@@ -35,7 +35,8 @@ pub(super) struct Entry {
     time_ms: u64,
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, 51, 52, 53, 60, 70, 71, 72, 80, 95, 100, 101, 102, 110, 115"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, \
+             51, 52, 53, 60, 70, 71, 72, 80, 95, 100, 101, 102, 110, 115"
     )]
     body: Option<Body>,
 }
@@ -261,13 +262,15 @@ impl From<&EventBody> for Body {
             }
             EventBody::Content { id, chunk } => Self::Content(Content { id: id.0.0.to_vec(), chunk: chunk.clone() }),
             EventBody::Voted { vote } => Self::Voted(vote.clone()),
-            EventBody::Released { tenant, request_id, attempt, certificate, partial_digest } => Self::Released(Released {
-                tenant: tenant.as_str().into(),
-                request_id: request_id.0.to_vec(),
-                attempt: attempt.0,
-                certificate: Some(certificate.clone()),
-                partial_digest: partial_digest.0.to_vec(),
-            }),
+            EventBody::Released { tenant, request_id, attempt, certificate, partial_digest } => {
+                Self::Released(Released {
+                    tenant: tenant.as_str().into(),
+                    request_id: request_id.0.to_vec(),
+                    attempt: attempt.0,
+                    certificate: Some(certificate.clone()),
+                    partial_digest: partial_digest.0.to_vec(),
+                })
+            }
             EventBody::Certified { certificate } => Self::Certified(certificate.clone()),
             EventBody::Abandoned { message } => Self::Abandoned(message.clone()),
             EventBody::Completed { tenant, request_id, intent_digest, key, signatures } => {
@@ -316,12 +319,14 @@ impl From<&EventBody> for Body {
             EventBody::BanLifted { key, peer } => {
                 Self::BanLifted(BanLifted { key: key.as_str().into(), peer: peer.as_str().into() })
             }
-            EventBody::SessionFailed { request_id, reason: what, culprit, missing } => Self::SessionFailed(SessionFailed {
-                request_id: request_id.map(|r| r.0.to_vec()),
-                reason: what.clone(),
-                culprit: culprit.as_ref().map(|c| c.as_str().into()),
-                missing: missing.iter().map(|m| m.as_str().into()).collect(),
-            }),
+            EventBody::SessionFailed { request_id, reason: what, culprit, missing } => {
+                Self::SessionFailed(SessionFailed {
+                    request_id: request_id.map(|r| r.0.to_vec()),
+                    reason: what.clone(),
+                    culprit: culprit.as_ref().map(|c| c.as_str().into()),
+                    missing: missing.iter().map(|m| m.as_str().into()).collect(),
+                })
+            }
         }
     }
 }
@@ -421,9 +426,9 @@ impl TryFrom<Body> for EventBody {
             Body::Banned(b) => {
                 Self::Banned { key: key(&b.key)?, epoch: Epoch(b.epoch), peer: node("peer", &b.peer)?, check: b.check }
             }
-            Body::StateSynced(h) => {
-                Self::StateSynced { sync_sources: h.sync_sources.iter().map(|t| node("tellers", t)).collect::<Result<_, _>>()? }
-            }
+            Body::StateSynced(h) => Self::StateSynced {
+                sync_sources: h.sync_sources.iter().map(|t| node("tellers", t)).collect::<Result<_, _>>()?,
+            },
             Body::BanLifted(b) => Self::BanLifted { key: key(&b.key)?, peer: node("peer", &b.peer)? },
             Body::SessionFailed(s) => Self::SessionFailed {
                 request_id: s.request_id.as_deref().map(request_id).transpose()?,

@@ -80,7 +80,11 @@ pub(super) fn check(walks: &[Walk<'_>]) -> Vec<Finding> {
     for walk in walks {
         let node = &walk.report.node;
         let mut add_finding = |entry_index, problem: BundleProblem| {
-            findings.push(Finding { node: node.clone(), entry_index: Some(entry_index), problem: Problem::Bundle(problem) });
+            findings.push(Finding {
+                node: node.clone(),
+                entry_index: Some(entry_index),
+                problem: Problem::Bundle(problem),
+            });
         };
         for (entry_index, voter, previous, digest) in &walk.bundles.votes {
             if votes.entry((voter, *previous)).or_insert(*digest) != digest {

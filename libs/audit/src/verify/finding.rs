@@ -2,25 +2,25 @@
 
 mod approval;
 mod bundle;
+mod entry_ref;
 mod freeze;
 mod home;
 mod kek;
-mod retirement;
 mod problem;
 mod restore;
+mod retirement;
 mod token;
-mod entry_ref;
 
 pub use approval::ApprovalProblem;
 pub use bundle::BundleProblem;
+pub use entry_ref::EntryRef;
 pub use freeze::FreezeProblem;
 pub use home::HomeProblem;
 pub use kek::KekProblem;
-pub use retirement::RetirementProblem;
 pub use problem::Problem;
 pub use restore::RestoreProblem;
+pub use retirement::RetirementProblem;
 pub use token::TokenProblem;
-pub use entry_ref::EntryRef;
 
 use std::fmt;
 use tally_domain::NodeName;

@@ -2,10 +2,10 @@
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
-use super::reservations::{BucketReservations, Overlap};
 use super::machines::Machine;
+use super::reservations::{BucketReservations, Overlap};
 use super::signature::{self, KeyKind};
-use super::warning::{WarningKind, Warning};
+use super::warning::{Warning, WarningKind};
 use crate::event::LoggedSignature;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -162,7 +162,9 @@ impl Ledger {
                 self.nonce(body)
             }
             Fact::Release { by, body, partial } => self.release(by, body, *partial),
-            Fact::Abandonment { by, request, attempt } => self.record_outcome(by, request, *attempt, AttemptOutcome::Abandoned),
+            Fact::Abandonment { by, request, attempt } => {
+                self.record_outcome(by, request, *attempt, AttemptOutcome::Abandoned)
+            }
             Fact::Completion { request, intent_digest, completion, method } => {
                 self.signed.push(SignedRequest {
                     position: position.clone(),
@@ -212,7 +214,10 @@ impl Ledger {
     /// Checks invariant I4 over all certified reservations, and identifies nodes that voted for overlapping ones.
     fn check_overlaps(&mut self) {
         for Overlap { position, bucket, request, other } in std::mem::take(&mut self.certified).overlaps() {
-            self.add_finding(&position, Problem::ReservationsOverlap { bucket: bucket.0, request: request.1, other: other.1 });
+            self.add_finding(
+                &position,
+                Problem::ReservationsOverlap { bucket: bucket.0, request: request.1, other: other.1 },
+            );
         }
         for (voter, reservations) in std::mem::take(&mut self.voted) {
             for Overlap { position, request, other, .. } in reservations.overlaps() {
@@ -224,7 +229,11 @@ impl Ledger {
 
     fn add_finding(&mut self, position: &EntryPosition, problem: Problem) {
         if self.findings.len() < FINDINGS_MAX {
-            self.findings.push(Finding { node: position.node.clone(), entry_index: Some(position.entry_index), problem });
+            self.findings.push(Finding {
+                node: position.node.clone(),
+                entry_index: Some(position.entry_index),
+                problem,
+            });
         }
     }
 
@@ -273,7 +282,13 @@ impl Ledger {
         self.record_outcome(by, &(body.tenant.clone(), body.request_id), body.attempt, AttemptOutcome::Released)
     }
 
-    fn record_outcome(&mut self, by: &Machine, request: &Request, attempt: Attempt, outcome: AttemptOutcome) -> Result<(), Problem> {
+    fn record_outcome(
+        &mut self,
+        by: &Machine,
+        request: &Request,
+        attempt: Attempt,
+        outcome: AttemptOutcome,
+    ) -> Result<(), Problem> {
         if *self.outcomes.entry((by.clone(), request.clone(), attempt)).or_insert(outcome) == outcome {
             return Ok(());
         }

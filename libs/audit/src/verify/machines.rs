@@ -5,7 +5,7 @@ use super::TrustedInputs;
 use super::finding::{BundleProblem, Finding, Problem};
 use super::ledger::Scope;
 use super::walk::Walk;
-use super::warning::{WarningKind, Warning};
+use super::warning::{Warning, WarningKind};
 use crate::merkle::{Frontier, leaf_hash};
 use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
@@ -72,18 +72,24 @@ pub(super) fn check(trusted: TrustedInputs<'_>, walks: &[Walk<'_>]) -> (Vec<Find
             let problem = BundleProblem::NotPinned { pinned, found }.into();
             findings.push(Finding { node: node.clone(), entry_index: None, problem });
         }
-        for LastSeen { entry_index: entry, machine, size, root } in walk.bundles.left.iter().filter(|seen| seen.size > 0) {
+        for LastSeen { entry_index: entry, machine, size, root } in
+            walk.bundles.left.iter().filter(|seen| seen.size > 0)
+        {
             let entries = walks.iter().find(|old| old.machine == *machine).map_or(&[][..], |old| old.entries);
             let Some(seen) = usize::try_from(*size).ok().and_then(|size| entries.get(..size)) else {
-                let kind =
-                    WarningKind::FormerLogShort { node: machine.node.clone(), seen: *size, supplied: entries.len() as u64 };
+                let kind = WarningKind::FormerLogShort {
+                    node: machine.node.clone(),
+                    seen: *size,
+                    supplied: entries.len() as u64,
+                };
                 warnings.push(Warning { node: node.clone(), entry_index: *entry, kind });
                 continue;
             };
             let mut frontier = Frontier::new();
             seen.iter().for_each(|entry| frontier.append(leaf_hash(entry)));
             if frontier.root() != *root {
-                let problem = Problem::from(BundleProblem::FormerLogDiffers { node: machine.node.clone(), size: *size });
+                let problem =
+                    Problem::from(BundleProblem::FormerLogDiffers { node: machine.node.clone(), size: *size });
                 findings.push(Finding { node: node.clone(), entry_index: Some(*entry), problem });
             }
         }

@@ -2,11 +2,11 @@
 //! Its work with other nodes is in their logs, and must be in its own (S-5.1).
 
 use super::FINDINGS_MAX;
-use super::finding::{Finding, Problem, EntryRef};
+use super::finding::{EntryRef, Finding, Problem};
 use super::ledger::{Fact, Request, Scope};
 use super::machines::Machine;
 use super::walk::{LoggedFact, Walk};
-use super::warning::{WarningKind, Warning};
+use super::warning::{Warning, WarningKind};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, NodeName, UnixMillis};
@@ -103,7 +103,8 @@ fn signers(walk: &Walk<'_>, body: &VoteBody) -> Vec<Machine> {
 /// Every fact with its log and its place.
 fn facts<'a>(walks: &'a [Walk<'a>]) -> impl Iterator<Item = (&'a Walk<'a>, Evidence<'a>, &'a Fact)> {
     walks.iter().flat_map(|walk| {
-        let evidence = |seen: &'a LoggedFact| Evidence { time: seen.time, node: &walk.report.node, entry_index: seen.entry_index };
+        let evidence =
+            |seen: &'a LoggedFact| Evidence { time: seen.time, node: &walk.report.node, entry_index: seen.entry_index };
         walk.facts.iter().map(move |seen| (walk, evidence(seen), &seen.fact))
     })
 }
@@ -176,7 +177,13 @@ impl<'a> OmissionCheck<'a> {
     }
 
     /// Distinguishes a shortened log from one whose export ended just before the event.
-    fn classify(&mut self, machine: &Machine, ((_, request), attempt): AttemptKey, evidence: &Evidence<'_>, omitted: Omitted) {
+    fn classify(
+        &mut self,
+        machine: &Machine,
+        ((_, request), attempt): AttemptKey,
+        evidence: &Evidence<'_>,
+        omitted: Omitted,
+    ) {
         let (node, own) = (&machine.node, self.own.get(machine));
         if own.is_some_and(|own| own.walk.restores.was_lost(evidence.time)) {
             let kind = WarningKind::LostInRestore { node: node.clone(), request, attempt };
@@ -189,7 +196,9 @@ impl<'a> OmissionCheck<'a> {
         let evidence_at = evidence.entry_ref();
         let problem = match omitted {
             Omitted::Vote if continues => Problem::VoteRemoved { voter: node.clone(), request, attempt, evidence_at },
-            Omitted::Release if continues => Problem::ReleaseRemoved { signer: node.clone(), request, attempt, evidence_at },
+            Omitted::Release if continues => {
+                Problem::ReleaseRemoved { signer: node.clone(), request, attempt, evidence_at }
+            }
             // No later export can exist for a former machine.
             _ if own.is_some_and(|own| own.walk.report.former) => return,
             _ if self.latest > evidence.time.plus(EXPORT_SLACK_MS) => {

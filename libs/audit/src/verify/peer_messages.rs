@@ -2,11 +2,11 @@
 //! such a message before sending it.
 
 use super::FINDINGS_MAX;
-use super::omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
-use super::finding::{Finding, FreezeProblem, EntryRef};
+use super::finding::{EntryRef, Finding, FreezeProblem};
 use super::machines::Machine;
-use super::walk::{Walk, PeerMessage};
-use super::warning::{WarningKind, Warning};
+use super::omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
+use super::walk::{PeerMessage, Walk};
+use super::warning::{Warning, WarningKind};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, NodeName, UnixMillis};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Digest, Interval, BucketId, UnixMillis};
+use tally_domain::{BucketId, Digest, Interval, UnixMillis};
 
 /// The reservations in each limit bucket, unordered.
 #[derive(Default)]

@@ -1,5 +1,5 @@
-//! Checks of finished signatures, and of public keys against the certified key that they derive from. A key in an HSM is
-//! recorded as SubjectPublicKeyInfo, which is longer than the key of any threshold scheme.
+//! Checks of finished signatures, and of public keys against the certified key that they derive from. A key in an HSM
+//! is recorded as SubjectPublicKeyInfo, which is longer than the key of any threshold scheme.
 
 use crate::event::LoggedSignature;
 use bip32::{ChildNumber, ExtendedKeyAttrs, XPub};
@@ -144,8 +144,8 @@ fn output_key(internal: &[u8; 33], merkle_root: Option<Digest>) -> Option<Vec<u8
     output.to_sec1_point(true).as_bytes().split_first().map(|(_, x)| x.to_vec())
 }
 
-/// Each step adds the left half of an HMAC-SHA512 over the parent and the index to the key, as a little-endian scalar; the
-/// right half is the next chain code.
+/// Each step adds the left half of an HMAC-SHA512 over the parent and the index to the key, as a little-endian scalar;
+/// the right half is the next chain code.
 fn ed25519_child(record: &KeyRecord, path: &DerivationPath) -> Option<[u8; 32]> {
     let mut key = CompressedEdwardsY::from_slice(&record.public_key).ok()?;
     let mut chain_code = record.chain_code.0;
@@ -215,8 +215,7 @@ mod tests {
             let spki = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap().to_spki();
             for test in group.tests {
                 let valid = test.result == TestResult::Valid;
-                for (key, kind) in
-                    [(&group.key.pk[..], KeyKind::Threshold(Scheme::Ed25519)), (&spki[..], KeyKind::Hsm)]
+                for (key, kind) in [(&group.key.pk[..], KeyKind::Threshold(Scheme::Ed25519)), (&spki[..], KeyKind::Hsm)]
                 {
                     assert_eq!(verifies(key, &test.msg, &test.sig), valid.then_some(kind), "{}", test.tc_id);
                 }

@@ -4,7 +4,7 @@ use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
 use tally_domain::passkey::ApproverKey;
 use tally_domain::roster::Roster;
-use tally_domain::{ClientId, Digest, Intent, ApproverName, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, Intent, UnixMillis};
 
 /// A policy bundle's approvers, risk providers and rules. The caller implements it, because this crate does not parse
 /// bundles.

@@ -8,9 +8,9 @@ mod epochs;
 mod freezes;
 mod home;
 mod keks;
-mod retirements;
 mod keys;
 mod restores;
+mod retirements;
 mod rosters;
 mod tokens;
 
@@ -21,10 +21,10 @@ use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
 use super::ledger::{Completion, Fact, Request};
 use super::machines::Machine;
-use super::warning::{WarningKind, Warning};
-use super::{BundleRules, TrustedInputs, FINDINGS_MAX, PermitLine, RefusalLine, Report};
+use super::warning::{Warning, WarningKind};
+use super::{BundleRules, FINDINGS_MAX, PermitLine, RefusalLine, Report, TrustedInputs};
 use crate::checkpoint::{self, Checkpoint};
-use crate::event::{Event, Verdict, EventBody};
+use crate::event::{Event, EventBody, Verdict};
 use crate::merkle::{Frontier, leaf_hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -269,7 +269,9 @@ impl<'a> Walk<'a> {
         let now = event.incarnation;
         match BootCert::verify(boot_cert, self.roster) {
             Err(bad) => self.add_finding(Problem::BootCert(bad)),
-            Ok(cert) if cert.node != self.report.node || cert.incarnation != now => self.add_finding(Problem::OtherBoot),
+            Ok(cert) if cert.node != self.report.node || cert.incarnation != now => {
+                self.add_finding(Problem::OtherBoot)
+            }
             Ok(cert) => self.started(&cert, event),
         }
         if let Some(before) = self.incarnation.filter(|before| *before >= now) {
@@ -330,7 +332,14 @@ impl<'a> Walk<'a> {
                 self.approvals.permitted((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
                 let descriptions = attestations.clone().unwrap_or_default();
-                self.report.permits.push(PermitLine { entry_index, tenant, request_id, rule, summary, attestations: descriptions });
+                self.report.permits.push(PermitLine {
+                    entry_index,
+                    tenant,
+                    request_id,
+                    rule,
+                    summary,
+                    attestations: descriptions,
+                });
                 attestations.map(drop)
             }
         }
@@ -386,7 +395,11 @@ impl<'a> Walk<'a> {
     fn abandoned(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, abandonment) = Abandonment::verify(message, self.roster).map_err(Problem::Abandonment)?;
         let by = Machine::of(self.roster, &by);
-        self.add_fact(Fact::Abandonment { by, request: (abandonment.tenant, abandonment.request_id), attempt: abandonment.attempt });
+        self.add_fact(Fact::Abandonment {
+            by,
+            request: (abandonment.tenant, abandonment.request_id),
+            attempt: abandonment.attempt,
+        });
         Ok(())
     }
 

@@ -95,7 +95,8 @@ pub enum WarningKind {
     },
     /// The node was restored from an older copy, and another node's operator has accepted it.
     #[error(
-        "the node was restored from an older copy: its log resumes at entry {to}; {by} had seen {seen} entries, and its operator has accepted the restore"
+        "the node was restored from an older copy: its log resumes at entry {to}; {by} had seen {seen} entries, and \
+         its operator has accepted the restore"
     )]
     Restored {
         /// Index of the first entry after the restore.
@@ -154,7 +155,10 @@ pub enum WarningKind {
         node: NodeName,
     },
     /// A node voted for a permissive change before its time lock had expired.
-    #[error("the node voted for policy version {version} before its time lock expired; this is expected only in a development setup")]
+    #[error(
+        "the node voted for policy version {version} before its time lock expired; this is expected only in a \
+         development setup"
+    )]
     VotedEarly {
         /// The bundle's version.
         version: u64,

@@ -3,7 +3,7 @@
 use crate::support::approvals::*;
 use crate::support::world::*;
 use tally_audit::event::{self, EventBody};
-use tally_audit::verify::{ApprovalProblem, TrustedInputs, Finding, Problem, verify_log};
+use tally_audit::verify::{ApprovalProblem, Finding, Problem, TrustedInputs, verify_log};
 use tally_domain::approval::{BadApproval, Verdict};
 use tally_domain::cancel::BadCancellation;
 use tally_domain::vote::VoteBody;
@@ -24,7 +24,8 @@ fn body(w: &World, intent: &Intent, approvers: &[&str]) -> VoteBody {
     VoteBody { rule: LARGE.into(), approvals, ..w.vote_body(intent, 1, &[0, 1]) }
 }
 
-/// Builds a log from key activation to the request's signature, with the decisions `decisions` before the vote on `body`.
+/// Builds a log from key activation to the request's signature, with the decisions `decisions` before the vote on
+/// `body`.
 fn log(w: &World, intent: &Intent, decisions: Vec<EventBody>, body: &VoteBody) -> Vec<EventBody> {
     let mut log = vec![w.boot(0), w.key_active(NOTES), w.received(intent), approval_pending(intent)];
     log.extend(decisions);
@@ -74,7 +75,8 @@ fn permit_that_contradicts_risk_provider_attestations_is_detected() {
     let w = World::new();
     let intent = Intent { note: CONTRADICTS_ATTESTATIONS.into(), ..w.intent(1, NOTES) };
     let found = check(&w, vec![w.boot(0), w.received(&intent), permitted(&intent)]);
-    let problem = Problem::ContradictsAttestations { request: intent.request_id, detail: "rule risky forbids it".into() };
+    let problem =
+        Problem::ContradictsAttestations { request: intent.request_id, detail: "rule risky forbids it".into() };
     assert_eq!(found.into_iter().map(|finding| finding.problem).collect::<Vec<_>>(), [problem]);
 }
 
@@ -150,7 +152,9 @@ fn cancellation_is_final_and_must_come_from_the_client() {
         assert_eq!(problems, vec![Problem::AfterCancellation { request }; found], "at entry {at}");
     }
     let forged = vec![w.boot(0), w.cancelled(&intent, Some(&key_of("stranger")))];
-    let [Finding { problem: Problem::Cancellation(bad), .. }] = &*check(&w, forged) else { panic!("the forgery was accepted") };
+    let [Finding { problem: Problem::Cancellation(bad), .. }] = &*check(&w, forged) else {
+        panic!("the forgery was accepted")
+    };
     assert_eq!(*bad, BadCancellation::Signature);
 }
 
@@ -165,7 +169,8 @@ fn pending_approval_entry_must_match_the_signed_intent() {
     let later = EventBody::ApprovalPending(event::ApprovalPending { expires_at: UnixMillis(3), ..good.clone() });
     let mismatch = |request, field| Problem::IntentMismatch { request, field };
     assert_eq!(problem(vec![w.boot(0), w.received(&intent), later]), [mismatch(request, "expires_at")]);
-    let renamed = EventBody::ApprovalPending(event::ApprovalPending { request_id: crate::support::world::request(7), ..good });
+    let renamed =
+        EventBody::ApprovalPending(event::ApprovalPending { request_id: crate::support::world::request(7), ..good });
     assert_eq!(
         problem(vec![w.boot(0), w.received(&intent), renamed]),
         [mismatch(crate::support::world::request(7), "request_id")]

@@ -4,7 +4,9 @@
 use crate::support::world::*;
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, Event, EventBody};
-use tally_audit::verify::{TrustedInputs, BundleFacts, BundleProblem, Bundles, ExportedLog, WarningKind, Problem, verify_partial};
+use tally_audit::verify::{
+    BundleFacts, BundleProblem, Bundles, ExportedLog, Problem, TrustedInputs, WarningKind, verify_partial,
+};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
@@ -135,13 +137,18 @@ fn s_2_3_an_activation_needs_a_quorum_signatures_and_the_bundle_before_it() {
 fn s_2_4_a_start_under_another_bundle_is_found() {
     let w = World::new();
     let (EventBody::Boot { boot_cert, version, .. }, ..) = w.second_boot(0) else { panic!("a boot") };
-    let again =
-        |bundle: u8| EventBody::Boot { boot_cert: boot_cert.clone(), bundle: name(bundle).digest, version: version.clone() };
+    let again = |bundle: u8| EventBody::Boot {
+        boot_cert: boot_cert.clone(),
+        bundle: name(bundle).digest,
+        version: version.clone(),
+    };
     let up = vec![activated(&w, &[0, 1, 2], 1, 2)];
     let bodies = |last| [initial_events(&w, 0), up.clone(), vec![last]].concat();
     let check = |last| {
         let log = w.export(0, bodies(last));
-        verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log]).map(drop).map_err(|f| f[0].problem.clone())
+        verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log])
+            .map(drop)
+            .map_err(|f| f[0].problem.clone())
     };
     assert_eq!(check(again(2)), Ok(()));
     let (before, now) = (name(2).digest, name(1).digest);
@@ -181,7 +188,9 @@ fn permissive_change_logged_as_restrictive_and_early_vote_are_reported() {
         EventBody::Boot { boot_cert: w.boots[0].1.clone(), bundle: name(2).digest, version: "0.1.0".into() },
         EventBody::Bundle(BundleEvent::Pinned { envelope: envelope(2) }),
     ];
-    let findings = verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log(&w, 0, other.to_vec())]).unwrap_err();
+    let findings =
+        verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log(&w, 0, other.to_vec())])
+            .unwrap_err();
     let expected = BundleProblem::NotPinned { pinned: name(1).digest, found: name(2).digest };
     assert_eq!(findings[0].problem, Problem::Bundle(expected));
     let entry = Event {

@@ -7,7 +7,8 @@ use tally_audit::{Checkpoint, Frontier, checkpoint};
 use tally_domain::dsse::{SigningKey, VerifyingKey};
 use tally_domain::{ClusterId, NodeName};
 
-/// From golang.org/x/mod/sumdb/note: `PRIVATE+KEY+PeterNeumann+c74f20a3+...`, its public half, and a note that it signed.
+/// From golang.org/x/mod/sumdb/note: `PRIVATE+KEY+PeterNeumann+c74f20a3+...`, its public half, and a note that it
+/// signed.
 const GO_PRIVATE: &str = "AYEKFALVFGyNhPJEMzD1QIDr+Y7hfZx09iUvxdXHKDFz";
 const GO_PUBLIC: &str = "ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW";
 const GO_NOTE: &str = "If you think cryptography is the answer to your problem,\n\

@@ -5,7 +5,7 @@ use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::elliptic_curve::PrimeField as _;
 use sha2::{Digest as _, Sha256, Sha512};
-use tally_audit::event::{LoggedSignature, EventBody};
+use tally_audit::event::{EventBody, LoggedSignature};
 use tally_audit::verify::{Problem, verify_log};
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::{RawDigest, voted_digest};

@@ -2,7 +2,7 @@
 
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::{ExportedLog, WarningKind, Problem, verify_log, verify_partial, verify_together};
+use tally_audit::verify::{ExportedLog, Problem, WarningKind, verify_log, verify_partial, verify_together};
 use tally_domain::*;
 
 fn honest(w: &World) -> Vec<ExportedLog> {

@@ -4,7 +4,7 @@ use crate::support::world::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use tally_audit::event::{BadLogEntry, Event, ENTRY_MAX_BYTES, BucketSnapshot, Verdict, EventBody};
+use tally_audit::event::{BadLogEntry, BucketSnapshot, ENTRY_MAX_BYTES, Event, EventBody, Verdict};
 use tally_audit::export::{BadEntries, EntryTooLarge, append_entry, encode_entries, parse_entries};
 use tally_domain::restored::Acceptance;
 use tally_domain::*;
@@ -20,8 +20,12 @@ fn all_kinds() -> Vec<Event> {
 fn build_all_kinds() -> Vec<Event> {
     let w = World::new();
     let mut log = w.honest(0);
-    let banned =
-        EventBody::Banned { key: key_name(HOT), epoch: Epoch(1), peer: node_name(1), check: "check of OT failed".into() };
+    let banned = EventBody::Banned {
+        key: key_name(HOT),
+        epoch: Epoch(1),
+        peer: node_name(1),
+        check: "check of OT failed".into(),
+    };
     log.push(banned);
     let accepted = Acceptance { node: node_name(0), entries_seen: 9, starts: Vec::new(), at: UnixMillis(7) };
     log.push(EventBody::RestoreAccepted { message: accepted.sign(&w.boots[1].0, &w.boots[1].1) });

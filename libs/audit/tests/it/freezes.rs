@@ -7,7 +7,8 @@ use crate::support::keks::*;
 use crate::support::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_audit::verify::{
-    CLOCK_SLACK_MS, EXPORT_SLACK_MS, ExportedLog, FreezeProblem, WarningKind, Problem, EntryRef, verify_log, verify_partial,
+    CLOCK_SLACK_MS, EXPORT_SLACK_MS, EntryRef, ExportedLog, FreezeProblem, Problem, WarningKind, verify_log,
+    verify_partial,
 };
 use tally_domain::boot::{BadSignedMessage, SignedMessage};
 use tally_domain::*;
@@ -148,7 +149,9 @@ fn unfreeze_needs_matching_votes_from_a_majority() {
     let w = World::new();
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
-    let log = |last: EventBody| [start(&w), freezes(&w, 0, 20, &hot), unfreeze_vote_events(&w, 0, &lift), vec![last]].concat();
+    let log = |last: EventBody| {
+        [start(&w), freezes(&w, 0, 20, &hot), unfreeze_vote_events(&w, 0, &lift), vec![last]].concat()
+    };
     let none = [Problem::from(FreezeProblem::NoMajority(BadSignedMessage::Malformed))];
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0]))), none);
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0, 0]))), none);
@@ -186,7 +189,10 @@ fn own_freeze_messages_need_a_matching_intent_and_its_permit() {
     assert_eq!(problems(&w, 0, only(w.unfreeze_voted(0, &lift))), unpermitted);
     let other = [Problem::from(FreezeProblem::ForeignVote { by: node_name(1) })];
     assert_eq!(problems(&w, 0, only(w.unfreeze_voted(1, &lift))), other);
-    let unlogged = FreezeProblem::MessageRemoved { by: node_name(0), evidence_at: EntryRef { node: node_name(0), entry_index: 1 } };
+    let unlogged = FreezeProblem::MessageRemoved {
+        by: node_name(0),
+        evidence_at: EntryRef { node: node_name(0), entry_index: 1 },
+    };
     assert_eq!(problems(&w, 0, only(w.unfrozen(&lift, &[0, 1]))), [Problem::from(unlogged)]);
 
     let nonsense = SignedMessage { signed: None, boot_cert: None };
@@ -231,8 +237,12 @@ fn unfreeze_vote_not_logged_by_its_node_is_detected() {
     let w = World::new();
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(1, 20)]);
-    let lifted =
-        [vec![w.boot(1)], freezes(&w, 1, 20, &hot), unfreeze_vote_events(&w, 1, &lift), vec![w.unfrozen(&lift, &[1, 2])]];
+    let lifted = [
+        vec![w.boot(1)],
+        freezes(&w, 1, 20, &hot),
+        unfreeze_vote_events(&w, 1, &lift),
+        vec![w.unfrozen(&lift, &[1, 2])],
+    ];
     let log = until(&w, 1, lifted.concat(), 5_000);
     let silent = until(&w, 2, vec![w.boot(2), w.key_active(HOT)], 20_000);
     let evidence_at = EntryRef { node: node_name(1), entry_index: 7 };

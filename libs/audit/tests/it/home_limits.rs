@@ -3,9 +3,9 @@
 use crate::support::keks::*;
 use crate::support::world::*;
 use tally_audit::event::EventBody;
-use tally_audit::verify::{ExportedLog, HomeProblem, Problem, EntryRef, verify_log, verify_partial};
+use tally_audit::verify::{EntryRef, ExportedLog, HomeProblem, Problem, verify_log, verify_partial};
 use tally_domain::boot::BadSignedMessage;
-use tally_domain::vote::{BadCertificate, QuorumCertificate, HomeTask, VoteBody};
+use tally_domain::vote::{BadCertificate, HomeTask, QuorumCertificate, VoteBody};
 use tally_domain::*;
 
 const JWT: &str = "jwt";
@@ -95,7 +95,10 @@ fn i4_unit_reserved_by_both_an_hsm_and_a_threshold_signature_is_detected() {
     let together = w.export(1, [log, vec![w.released(&session, ALL, b"partial")]].concat());
     let found = across(&w, &[home, together]);
     let bucket = Digest([9; 32]);
-    assert!(found.contains(&Problem::ReservationsOverlap { bucket, request: request(2), other: request(1) }), "{found:?}");
+    assert!(
+        found.contains(&Problem::ReservationsOverlap { bucket, request: request(2), other: request(1) }),
+        "{found:?}"
+    );
     // Two overlapping reservations by the same home node.
     let twice = problems(&w, 0, [signed(&w, 1, 5), signed(&w, 2, 5)].concat());
     assert_eq!(twice[0], Problem::ReservationsOverlap { bucket, request: request(2), other: request(1) });

@@ -129,7 +129,8 @@ fn detached_content_is_in_the_log_before_its_intent_is_permitted() {
     let detached = detached::ContentRef::of(b"a payroll");
     let intent = Intent { kind: ContentKind::Iso20022, detached, ..message(&w, 1) };
     let with = |chunks: &[&str]| {
-        let chunk = |chunk: &&str| EventBody::Content { id: intent.content_id().unwrap(), chunk: chunk.as_bytes().into() };
+        let chunk =
+            |chunk: &&str| EventBody::Content { id: intent.content_id().unwrap(), chunk: chunk.as_bytes().into() };
         let decided = vec![w.received(&intent), w.permitted(&intent)];
         problems(&w, 0, [key_events(&w, 0), chunks.iter().map(chunk).collect(), decided].concat())
     };

@@ -2,7 +2,7 @@
 
 use crate::support::keks::*;
 use crate::support::world::*;
-use tally_audit::event::{HsmKeyRestored, EventBody};
+use tally_audit::event::{EventBody, HsmKeyRestored};
 use tally_audit::verify::{ExportedLog, KekProblem, Problem, verify_log, verify_together};
 use tally_domain::ports::hsm::KeyCheckValue;
 use tally_domain::*;
@@ -31,7 +31,8 @@ fn full_kek_lifecycle_verifies_per_log_and_across_logs() {
     let report = verify_log(&w.roster, &home.node, &home.entries, &home.checkpoint).unwrap();
     assert_eq!((report.keys, report.wraps, report.permits.len()), (1, 3, 10));
     let record = w.kek_record(0);
-    let named = |i| vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 1])];
+    let named =
+        |i| vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 1])];
     let logs: Vec<ExportedLog> = vec![home, w.export(1, named(1)), w.export(2, named(2))];
     verify_together(&w.roster, &logs).unwrap();
 }
@@ -43,7 +44,10 @@ fn kek_outcome_needs_a_matching_permitted_intent_and_must_be_unique() {
     let intent = w.wrap_intent(1, generate_data_key());
     let not_permitted = [KekProblem::NotPermitted { request: request(1), kek: kek.clone() }];
     assert_eq!(after_creation(&w, vec![w.received(&intent), wrapped(&intent, 1, None)]), not_permitted);
-    assert_eq!(after_creation(&w, vec![wrapped(&intent, 1, None), w.received(&intent), w.permitted(&intent)]), not_permitted);
+    assert_eq!(
+        after_creation(&w, vec![wrapped(&intent, 1, None), w.received(&intent), w.permitted(&intent)]),
+        not_permitted
+    );
 
     let mismatch = [KekProblem::IntentMismatch { request: request(1), kek: kek.clone() }];
     // The node unwraps different data than the client sent.
@@ -54,13 +58,18 @@ fn kek_outcome_needs_a_matching_permitted_intent_and_must_be_unique() {
     let unwrap_intent = Intent { action: Action::Unwrap, ..rewrap_intent.clone() };
     let EventBody::Wrapped(mut entry) = wrapped(&unwrap_intent, 1, None) else { panic!("unexpected event") };
     entry.cause = causing_request(&rewrap_intent);
-    assert_eq!(after_creation(&w, vec![w.received(&rewrap_intent), w.permitted(&rewrap_intent), EventBody::Wrapped(entry)]), mismatch);
+    assert_eq!(
+        after_creation(&w, vec![w.received(&rewrap_intent), w.permitted(&rewrap_intent), EventBody::Wrapped(entry)]),
+        mismatch
+    );
     // With another KEK.
     let elsewhere = Intent { key: key_name("other"), ..w.wrap_intent(1, generate_data_key()) };
     let log = vec![w.received(&elsewhere), w.permitted(&elsewhere), wrapped(&elsewhere, 1, None)];
     assert_eq!(after_creation(&w, log), mismatch);
 
-    let twice = [w.kek_call(1, generate_data_key(), 1, None), vec![wrapped(&w.wrap_intent(1, generate_data_key()), 1, None)]].concat();
+    let twice =
+        [w.kek_call(1, generate_data_key(), 1, None), vec![wrapped(&w.wrap_intent(1, generate_data_key()), 1, None)]]
+            .concat();
     assert_eq!(after_creation(&w, twice), [KekProblem::TwoOutcomes { request: request(1) }]);
 }
 
@@ -134,7 +143,10 @@ fn kek_version_transitions_must_be_valid_requested_and_not_early() {
 
     let copied = w.kek_change(1, KekChange::Replicate(FIRST), KekEvent::Replicated);
     assert_eq!(after_creation(&w, copied.clone()), []);
-    assert_eq!(after_creation(&w, [gone.clone().concat(), copied].concat())[1..], impossible("destroyed", "replicated"));
+    assert_eq!(
+        after_creation(&w, [gone.clone().concat(), copied].concat())[1..],
+        impossible("destroyed", "replicated")
+    );
     let unrequested = [KekProblem::Unrequested { kek: kek.clone(), number: FIRST }];
     assert_eq!(after_creation(&w, vec![due(KekEvent::Disabled)]), unrequested);
     // The client wanted it enabled, or another version disabled.

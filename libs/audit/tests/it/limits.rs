@@ -145,7 +145,10 @@ fn mutually_exclusive_requests_do_not_overdraw_a_limit() {
     let bodies = |once| {
         [(1, 60), (2, 100)].map(|(n, to)| {
             let reservations = Some(reservations(if to == 60 { &[(0, 60)] } else { &[(0, 100)] }, ISSUED));
-            (w.intent(n, HOT), VoteBody { reservations, exclusion_key: once, ..w.vote_body(&w.intent(n, HOT), 1, &[0, 1]) })
+            (
+                w.intent(n, HOT),
+                VoteBody { reservations, exclusion_key: once, ..w.vote_body(&w.intent(n, HOT), 1, &[0, 1]) },
+            )
         })
     };
     let logs = |once| {

@@ -1,4 +1,5 @@
-//! The log and its offline check, through the public interface. One program, because each further one is compiled and linked by itself.
+//! The log and its offline check, through the public interface. One program, because each further one is compiled and
+//! linked by itself.
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,
@@ -10,22 +11,22 @@
 mod support {
     pub mod approvals;
     pub mod freezes;
-    pub mod keks;
     pub mod hsm_keys;
+    pub mod keks;
     pub mod world;
 }
 
-mod omissions;
 mod approvals;
 mod bundles;
 mod checkpoint;
 mod child_keys;
+mod cross_log;
 mod event;
 mod freezes;
 mod home_limits;
+mod hsm_keys;
 mod keks;
 mod limits;
 mod merkle;
-mod hsm_keys;
-mod cross_log;
+mod omissions;
 mod verify;

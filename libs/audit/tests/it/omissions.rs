@@ -63,7 +63,9 @@ fn vote_removed(n: u8) -> Finding {
 #[test]
 fn s_5_1_an_emptied_log_is_found() {
     let w = World::new();
-    assert!(verify_together(&w.roster, &logs_with(&w, 1, timeline(&w, 1))).unwrap().iter().all(|r| r.warnings.is_empty()));
+    assert!(
+        verify_together(&w.roster, &logs_with(&w, 1, timeline(&w, 1))).unwrap().iter().all(|r| r.warnings.is_empty())
+    );
     for emptied in [vec![], vec![(300, w.boot(1))]] {
         assert_eq!(findings(&w, &logs_with(&w, 1, emptied)), [vote_removed(1), vote_removed(2)]);
     }
@@ -72,8 +74,8 @@ fn s_5_1_an_emptied_log_is_found() {
     assert_eq!(
         text,
         format!(
-            "log of node-2: node-2 voted for request {id}, attempt 1, as node-1's log entry 10 shows, but its own log does \
-             not contain the vote; entries were removed"
+            "log of node-2: node-2 voted for request {id}, attempt 1, as node-1's log entry 10 shows, but its own \
+             log does not contain the vote; entries were removed"
         )
     );
 }
@@ -142,7 +144,8 @@ fn s_5_1_removed_release_entry_is_detected() {
     without.retain(|(at, body)| !(*at == 200 && matches!(body, EventBody::Released { .. })));
     without.push(local_event(300));
     let evidence_at = EntryRef { node: node_name(0), entry_index: 11 };
-    let problem = Problem::ReleaseRemoved { signer: node_name(1), request: request(2), attempt: Attempt(1), evidence_at };
+    let problem =
+        Problem::ReleaseRemoved { signer: node_name(1), request: request(2), attempt: Attempt(1), evidence_at };
     assert_eq!(findings(&w, &logs_with(&w, 1, without)), [Finding { node: node_name(1), entry_index: None, problem }]);
 }
 

@@ -2,9 +2,9 @@
 
 use crate::support::world::*;
 use k256::elliptic_curve::ops::Reduce;
-use tally_audit::event::{Event, LoggedSignature, Verdict, EventBody};
+use tally_audit::event::{Event, EventBody, LoggedSignature, Verdict};
 use tally_audit::export::{encode_entries, parse_entries};
-use tally_audit::verify::{ExportedLog, Finding, WarningKind, Problem, verify_log};
+use tally_audit::verify::{ExportedLog, Finding, Problem, WarningKind, verify_log};
 use tally_domain::boot::BadSignedMessage;
 use tally_domain::intent::BadIntent;
 use tally_domain::*;
@@ -154,8 +154,15 @@ fn permitted_intents_must_be_signed_by_a_known_client() {
     let EventBody::Decided { tenant, intent_digest, verdict, bundle, summary, .. } = w.permitted(&intent) else {
         panic!("decided")
     };
-    let other =
-        EventBody::Decided { tenant, request_id: request(2), intent_digest, verdict, bundle, summary, limits: Vec::new() };
+    let other = EventBody::Decided {
+        tenant,
+        request_id: request(2),
+        intent_digest,
+        verdict,
+        bundle,
+        summary,
+        limits: Vec::new(),
+    };
     assert_eq!(
         problems(&w, vec![w.boot(0), w.received(&intent), other]),
         [Problem::IntentMismatch { request: request(2), field: "request_id" }]
@@ -391,7 +398,8 @@ fn findings_display_as_sentences_with_a_location() {
     let log = w.export(0, vec![w.boot(0), w.permitted(&w.intent(1, HOT))]);
     let found = check(&w, &log).unwrap_err();
     let id = request(1);
-    let expected =
-        format!("log of node-1, entry 1: request {id} was permitted, but the log has no earlier intent with that digest");
+    let expected = format!(
+        "log of node-1, entry 1: request {id} was permitted, but the log has no earlier intent with that digest"
+    );
     assert_eq!(found[0].to_string(), expected);
 }

@@ -25,7 +25,10 @@ fn ceremony(key: usize, seed: u64) -> (RecoveryKey, Vec<String>) {
 }
 
 fn unlocked(key: &RecoveryKey, share_texts: &[&String]) -> Result<Digest, RecoveryError> {
-    let shares = share_texts.iter().map(|share_text| RecoveryShare::parse(share_text.as_bytes())).collect::<Result<Vec<_>, _>>()?;
+    let shares = share_texts
+        .iter()
+        .map(|share_text| RecoveryShare::parse(share_text.as_bytes()))
+        .collect::<Result<Vec<_>, _>>()?;
     unlock(key, &shares).map(|private| private.id())
 }
 
@@ -49,7 +52,8 @@ fn any_three_of_five_recovery_shares_unlock_but_two_do_not() {
     let (key, share_texts) = ceremony(0, 1);
     for set in 0..32 {
         let subset: Vec<_> = (0..5).filter(|i| set >> i & 1 == 1).map(|i| &share_texts[i]).collect();
-        let expected = if subset.len() < 3 { Err(TooFewRecoveryShares { given: subset.len(), needed: 3 }) } else { Ok(key.id()) };
+        let expected =
+            if subset.len() < 3 { Err(TooFewRecoveryShares { given: subset.len(), needed: 3 }) } else { Ok(key.id()) };
         assert_eq!(unlocked(&key, &subset), expected);
     }
     for (needed, shares) in [(0, 3), (1, 3), (4, 3), (2, RECOVERY_SHARES_MAX + 1)] {
@@ -62,7 +66,10 @@ fn error_identifies_a_foreign_recovery_share() {
     let ((key, own), (_, others), (_, forged)) = (ceremony(0, 1), ceremony(1, 1), ceremony(0, 2));
     let with = |third| unlocked(&key, &[&own[0], &own[1], third]).unwrap_err();
     assert!(matches!(with(&others[3]), RecoveryShareOfOtherKey { number: 4, .. }));
-    assert_eq!((with(&forged[2]), with(&own[1])), (RecoveryShareForged { number: 3 }, DuplicateRecoveryShare { number: 2 }));
+    assert_eq!(
+        (with(&forged[2]), with(&own[1])),
+        (RecoveryShareForged { number: 3 }, DuplicateRecoveryShare { number: 2 })
+    );
 }
 
 #[test]
@@ -135,6 +142,10 @@ fn a_damaged_file_is_refused_or_reads_as_before() {
         );
     }
     for _ in 0..100 {
-        assert!(RecoveryShare::parse(&damage(&share_texts[0])).ok().is_none_or(|read| key.check_recovery_share(&read, &[]).is_ok()));
+        assert!(
+            RecoveryShare::parse(&damage(&share_texts[0]))
+                .ok()
+                .is_none_or(|read| key.check_recovery_share(&read, &[]).is_ok())
+        );
     }
 }

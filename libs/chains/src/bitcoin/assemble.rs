@@ -2,7 +2,7 @@
 //! fields survive and every node returns the same result.
 
 use super::account::AddressType;
-use super::coin::{self, SIGHASH_ALL, Coin};
+use super::coin::{self, Coin, SIGHASH_ALL};
 use super::fault::BadPsbt;
 use super::fields::{global, input};
 use super::lock::Lock;

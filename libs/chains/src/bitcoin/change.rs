@@ -105,7 +105,9 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);
         for OwnedInput { coin, path } in self.inputs {
             let Lock::Multisig(spent) = &coin.lock else { return Ok(false) };
-            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else { return Ok(false) };
+            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else {
+                return Ok(false);
+            };
             all_sorted &= spent.keys.is_sorted();
             same_order &= other.cosigners == wallet.cosigners;
         }
@@ -115,7 +117,11 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
     /// The wallet of a script in which our key is at `path`, if each of its other keys is at the same branch and index
     /// below an extended key of the PSBT.
-    fn wallet_of(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<Option<MultisigWallet>, PsbtFault> {
+    fn wallet_of(
+        &mut self,
+        multisig: &Multisig<'_>,
+        path: &DerivationPath,
+    ) -> Result<Option<MultisigWallet>, PsbtFault> {
         let (Some(steps @ [_, _]), Some(own)) =
             (path.steps().strip_prefix(self.keys.wallet.account.steps()), self.keys.account_xpub()?)
         else {

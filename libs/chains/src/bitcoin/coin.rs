@@ -1,7 +1,7 @@
 //! Verifies each input of a PSBT and computes its signature hash. Nothing here depends on who owns the coin.
 
 use super::account::AddressType;
-use super::fault::{BadPsbt, PsbtPart, PsbtFault};
+use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::{input, number};
 use super::lock::{Lock, Multisig};
 use super::maps::Map;
@@ -79,7 +79,8 @@ fn prevout(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
                 return Err(PsbtFault::TxidMismatch);
             }
             let out_of_range = PsbtFault::NoSuchOutput { index: outpoint.vout, outputs: tx.output.len() };
-            let output = usize::try_from(outpoint.vout).ok().and_then(|index| tx.output.get(index)).ok_or(out_of_range)?;
+            let output =
+                usize::try_from(outpoint.vout).ok().and_then(|index| tx.output.get(index)).ok_or(out_of_range)?;
             if stated.is_some_and(|stated| stated != *output) {
                 return Err(PsbtFault::UtxoMismatch);
             }
@@ -116,7 +117,16 @@ impl Sighashes<'_> {
             Lock::Single(_) => Vec::new(),
         };
         let merkle_root = map.get(input::TAP_MERKLE_ROOT).filter(|_| is_taproot).and_then(Digest::from_slice);
-        Ok(Coin { output: output.clone(), lock, is_proven, redeem, merkle_root, has_sighash_byte, digest, cosignatures })
+        Ok(Coin {
+            output: output.clone(),
+            lock,
+            is_proven,
+            redeem,
+            merkle_root,
+            has_sighash_byte,
+            digest,
+            cosignatures,
+        })
     }
 
     fn digest(&mut self, index: usize, lock: &Lock<'_>, output: &TxOut, redeem: &[u8], all: bool) -> Option<Digest> {
@@ -128,7 +138,9 @@ impl Sighashes<'_> {
             Lock::Single(_) => script_pubkey,
         };
         Some(Digest(match lock {
-            _ if !lock.is_segwit() => cache.legacy_signature_hash(index, script, SIGHASH_ALL.into()).ok()?.to_byte_array(),
+            _ if !lock.is_segwit() => {
+                cache.legacy_signature_hash(index, script, SIGHASH_ALL.into()).ok()?.to_byte_array()
+            }
             Lock::Single(AddressType::P2tr) => {
                 cache.taproot_key_spend_signature_hash(index, &Prevouts::All(self.spent), taproot).ok()?.to_byte_array()
             }
@@ -146,6 +158,7 @@ fn cosignatures<'a>(map: &Map<'a>, multisig: &Multisig<'_>, digest: Digest) -> R
         secp.verify_ecdsa(&Message::from_digest(digest.0), &signature, &PublicKey::from_slice(key).ok()?).ok()
     };
     let partial_sigs = map.each(input::PARTIAL_SIG).filter(|(key, _)| multisig.keys.contains(key));
-    partial_sigs.map(|(key, signature)| verifies(key, signature).map(|()| (key, signature)).ok_or(PsbtFault::CosignerSignature))
+    partial_sigs
+        .map(|(key, signature)| verifies(key, signature).map(|()| (key, signature)).ok_or(PsbtFault::CosignerSignature))
         .collect()
 }

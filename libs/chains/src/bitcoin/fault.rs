@@ -93,13 +93,18 @@ pub enum PsbtFault {
     #[error("the transaction needs at least one input and one output")]
     Empty,
     /// More inputs than one request signs.
-    #[error("it has {count} inputs, but the maximum per request is {SIGNATURES_MAX}; split it into several transactions")]
+    #[error(
+        "it has {count} inputs, but the maximum per request is {SIGNATURES_MAX}; split it into several transactions"
+    )]
     TooManyInputs {
         /// Number of inputs.
         count: usize,
     },
     /// The transaction exceeds the weight that Bitcoin nodes relay.
-    #[error("the signed transaction would exceed Bitcoin's relay limit of {WEIGHT_MAX} weight units; split it into several transactions")]
+    #[error(
+        "the signed transaction would exceed Bitcoin's relay limit of {WEIGHT_MAX} weight units; split it into \
+         several transactions"
+    )]
     TooHeavy,
     /// A transaction version that Bitcoin nodes do not relay.
     #[error("the transaction has version {version}; Bitcoin nodes relay only versions 1 to 3")]
@@ -127,8 +132,8 @@ pub enum PsbtFault {
     MissingUtxo,
     /// The input has only the previous output, but the whole transaction is needed to prove the amount.
     #[error(
-        "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; \
-         let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)"
+        "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as \
+         fee; let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)"
     )]
     UnprovenAmount,
     /// The previous transaction has another id.
@@ -167,7 +172,8 @@ pub enum PsbtFault {
     CosignerSignature,
     /// The coin does not belong to this key.
     #[error(
-        "the coin does not belong to this key: none of the input's key paths below the request's path derives its script. Build the PSBT in a wallet that has this key's descriptor, and spend only this key's coins"
+        "the coin does not belong to this key: none of the input's key paths below the request's path derives its \
+         script. Build the PSBT in a wallet that has this key's descriptor, and spend only this key's coins"
     )]
     Foreign,
     /// An output is marked as this key's change but is not.
@@ -175,8 +181,9 @@ pub enum PsbtFault {
     FalseChange,
     /// An output pays this key at a path that no wallet scans.
     #[error(
-        "it pays this key at {path}, where no wallet of account {account} would find it: change goes to {account}/1/i with \
-         i up to {INDEX_MAX}. If the coins belong to another account, use that account as the request's path"
+        "it pays this key at {path}, where no wallet of account {account} would find it: change goes to \
+         {account}/1/i with i up to {INDEX_MAX}. If the coins belong to another account, use that account as the \
+         request's path"
     )]
     LostChange {
         /// The output's path.
@@ -203,7 +210,8 @@ pub enum PsbtFault {
     },
     /// A replacement that does not conflict with what it replaces.
     #[error(
-        "it does not spend the coin {coin} of the transaction that it replaces, so both could be mined; keep all inputs of the original transaction"
+        "it does not spend the coin {coin} of the transaction that it replaces, so both could be mined; keep all \
+         inputs of the original transaction"
     )]
     NoReplacement {
         /// The outpoint.

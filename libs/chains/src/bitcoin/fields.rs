@@ -1,7 +1,7 @@
 //! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are kept,
 //! and not looked at.
 
-use super::fault::{PsbtPart, PsbtFault};
+use super::fault::{PsbtFault, PsbtPart};
 use super::maps::{Map, compact_size};
 
 pub(super) mod global {

@@ -90,7 +90,11 @@ impl<'w> Keys<'w> {
     }
 
     fn derive_own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
-        if self.wallet.chain_code.is_none() && !steps.is_empty() { Ok(None) } else { self.derive_from(self.root, steps) }
+        if self.wallet.chain_code.is_none() && !steps.is_empty() {
+            Ok(None)
+        } else {
+            self.derive_from(self.root, steps)
+        }
     }
 
     pub(super) fn account_xpub(&mut self) -> Result<Option<Xpub>, PsbtFault> {

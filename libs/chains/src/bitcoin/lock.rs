@@ -84,8 +84,8 @@ impl<'a> Lock<'a> {
         !matches!(self, Self::Single(AddressType::P2pkh) | Self::Multisig(Multisig { wrap: Wrap::P2sh, .. }))
     }
 
-    /// Makes the input final with these signatures, each with its key: one for a single key, and for multisig as many as
-    /// it needs, in the order of the keys. `redeem` is the script that a P2SH output commits to.
+    /// Makes the input final with these signatures, each with its key: one for a single key, and for multisig as many
+    /// as it needs, in the order of the keys. `redeem` is the script that a P2SH output commits to.
     pub(super) fn unlock(&self, input: &mut TxIn, redeem: &[u8], signed: &[(&[u8], &[u8])]) {
         let signatures = signed.iter().map(|(_, signature)| *signature);
         let stack: Vec<&[u8]> = match self {

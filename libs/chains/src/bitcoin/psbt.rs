@@ -1,7 +1,7 @@
 //! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. The checks
 //! of the transaction come after both readers, so that neither version gets around one.
 
-use super::fault::{BadPsbt, PsbtPart, PsbtFault};
+use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::{self, global, input, number, output};
 use super::maps::{MAGIC, Map, Reader, Record, compact_size};
 use bitcoin::absolute::LockTime;
@@ -135,12 +135,17 @@ fn lock_time(global: &Map<'_>, inputs: &[Map<'_>]) -> Result<u32, PsbtFault> {
     let requirements = |map: &Map<'_>| {
         [input::REQUIRED_HEIGHT_LOCKTIME, input::REQUIRED_TIME_LOCKTIME].map(|kind| map.get(kind).and_then(number))
     };
-    let (heights, times): (Vec<_>, Vec<_>) =
-        inputs.iter().map(requirements).filter(|requirements| *requirements != [None, None]).map(|[height, time]| (height, time)).unzip();
+    let (heights, times): (Vec<_>, Vec<_>) = inputs
+        .iter()
+        .map(requirements)
+        .filter(|requirements| *requirements != [None, None])
+        .map(|[height, time]| (height, time))
+        .unzip();
     if heights.is_empty() {
         return Ok(global.get(global::FALLBACK_LOCKTIME).and_then(number).unwrap_or(0));
     }
-    let latest = |all: Vec<Option<u32>>| all.into_iter().try_fold(0, |latest: u32, requirement| Some(latest.max(requirement?)));
+    let latest =
+        |all: Vec<Option<u32>>| all.into_iter().try_fold(0, |latest: u32, requirement| Some(latest.max(requirement?)));
     latest(heights).or(latest(times)).ok_or(PsbtFault::LockTimes)
 }
 

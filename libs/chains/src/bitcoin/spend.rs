@@ -4,7 +4,7 @@
 use super::account::AddressType;
 use super::change::{ChangeDetector, OwnedInput};
 use super::coin::{self, Coin};
-use super::fault::{BadPsbt, PsbtPart, PsbtFault};
+use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::input;
 use super::keys::{Keys, hints};
 use super::lock::Lock;
@@ -15,7 +15,7 @@ use crate::{ChainError, Decoded, Job, Jobs, Wallet};
 use bitcoin::consensus::serialize;
 use bitcoin::script::Instruction;
 use bitcoin::{Address, Script, TxOut};
-use tally_domain::facts::{AssetRef, Facts, SelfPayment, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
 use tally_domain::{DerivationPath, Network, Scheme};
 
 /// An ECDSA signature with a low s in DER, at its longest, and the byte of its hash type.
@@ -86,7 +86,8 @@ fn facts(
     };
     let mut opaque_output = None;
     for (index, (output, map)) in tx.output.iter().zip(&psbt.outputs).enumerate() {
-        let is_decoded = add_output(&mut facts, &mut change, output, map).map_err(|fault| fault.at(PsbtPart::Output(index)))?;
+        let is_decoded =
+            add_output(&mut facts, &mut change, output, map).map_err(|fault| fault.at(PsbtPart::Output(index)))?;
         opaque_output = opaque_output.or((!is_decoded).then_some(index));
     }
     Ok(opaque_output.map_or(Facts::Spend(facts), |index| {

@@ -2,10 +2,10 @@
 //! its canonical encoding, because a contract may interpret any other encoding differently.
 
 use super::unsigned::CommonFields;
-use super::{PERMIT2, amount, lower_hex, allowance_cap};
+use super::{PERMIT2, allowance_cap, amount, lower_hex};
 use alloy_primitives::{Address, U256, hex};
 use alloy_sol_types::SolCall;
-use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap, Movement, STANDARD_SELECTORS};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Movement, STANDARD_SELECTORS};
 
 /// Maximum number of calls in one `multicall`. Each is displayed and evaluated separately.
 const INNER_CALLS_MAX: usize = 32;
@@ -91,7 +91,10 @@ fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
         return Err(format!("multicall of {count} calls; 1 to {INNER_CALLS_MAX} are looked into"));
     }
     let listed = word(OFFSET_AT) == U256::from(32);
-    let outer = listed.then(|| decode_canonical::<multicallCall>(input)).flatten().ok_or_else(not_canonical::<multicallCall>)?;
+    let outer = listed
+        .then(|| decode_canonical::<multicallCall>(input))
+        .flatten()
+        .ok_or_else(not_canonical::<multicallCall>)?;
     let mut all = Effects { method: "multicall", movements: Vec::new(), allowances: Vec::new() };
     for (at, input) in outer.calls.iter().enumerate() {
         let one = call(contract, input).map_err(|why| format!("call {} of a multicall: {why}", at + 1))?;
@@ -114,16 +117,20 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
         return Err(format!("call of Permit2 with selector {}", hex::encode_prefixed(selector)));
     }
     match selector {
-        transferCall::SELECTOR => decode_transfer(input, |c: transferCall| new_movement(token(contract), amount(c.amount), None, c.to)),
-        transferFromCall::SELECTOR => {
-            decode_transfer(input, |c: transferFromCall| new_movement(token(contract), amount(c.amount), Some(c.from), c.to))
+        transferCall::SELECTOR => {
+            decode_transfer(input, |c: transferCall| new_movement(token(contract), amount(c.amount), None, c.to))
         }
+        transferFromCall::SELECTOR => decode_transfer(input, |c: transferFromCall| {
+            new_movement(token(contract), amount(c.amount), Some(c.from), c.to)
+        }),
         Erc721::safeTransferFromCall::SELECTOR => decode_transfer(input, |c: Erc721::safeTransferFromCall| {
             new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to)
         }),
-        Erc721Data::safeTransferFromCall::SELECTOR => decode_safe_transfer(input, |c: Erc721Data::safeTransferFromCall| {
-            (c.data.is_empty(), new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to))
-        }),
+        Erc721Data::safeTransferFromCall::SELECTOR => {
+            decode_safe_transfer(input, |c: Erc721Data::safeTransferFromCall| {
+                (c.data.is_empty(), new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to))
+            })
+        }
         Erc1155::safeTransferFromCall::SELECTOR => decode_safe_transfer(input, |c: Erc1155::safeTransferFromCall| {
             (c.data.is_empty(), new_movement(item(contract, c.id), amount(c.amount), Some(c.from), c.to))
         }),
@@ -148,11 +155,13 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
             submit_by: u64::try_from(c.expiry).ok().filter(|expiry| *expiry != 0),
             ..default_allowance(contract, token(contract), c.spender)
         }),
-        Permit2::approveCall::SELECTOR if contract == PERMIT2 => decode_allowance(input, |c: Permit2::approveCall| Allowance {
-            cap: allowance_cap(U256::from(c.amount)),
-            expires_at: u64::try_from(c.expiration).ok(),
-            ..default_allowance(contract, token(c.token), c.spender)
-        }),
+        Permit2::approveCall::SELECTOR if contract == PERMIT2 => {
+            decode_allowance(input, |c: Permit2::approveCall| Allowance {
+                cap: allowance_cap(U256::from(c.amount)),
+                expires_at: u64::try_from(c.expiration).ok(),
+                ..default_allowance(contract, token(c.token), c.spender)
+            })
+        }
         _ => Err(format!("contract call with selector {}", hex::encode_prefixed(selector))),
     }
 }
@@ -172,7 +181,10 @@ fn decode_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movemen
 }
 
 /// Reads a call that can have data for the recipient.
-fn decode_safe_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> (bool, Movement)) -> Result<Effects, String> {
+fn decode_safe_transfer<C: SolCall>(
+    input: &[u8],
+    movement: impl FnOnce(C) -> (bool, Movement),
+) -> Result<Effects, String> {
     match movement(decode_canonical(input).ok_or_else(not_canonical::<C>)?) {
         (true, movement) => Ok(Effects { method: name::<C>(), movements: vec![movement], allowances: Vec::new() }),
         (false, _) => Err(with_data::<C>()),

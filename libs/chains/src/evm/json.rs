@@ -1,5 +1,6 @@
-//! Unsigned transactions in JSON, as wallets and libraries write them: the `GenericTransaction` of Ethereum's execution-apis,
-//! and what ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and alloy make of it.
+//! Unsigned transactions in JSON, as wallets and libraries write them: the `GenericTransaction` of Ethereum's
+//! execution-apis, and what ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and
+//! alloy make of it.
 
 mod error;
 mod members;

@@ -127,7 +127,8 @@ mod tests {
         )
         .unwrap();
         let from = "0x9d8A62f656a8d1615C1294fd71e9CFb3E4855A4F";
-        let tx = SignedEvmTransaction { from, fields: &fields, raw: &raw, signature: &signature, recovery_id: 0 }.to_json();
+        let tx =
+            SignedEvmTransaction { from, fields: &fields, raw: &raw, signature: &signature, recovery_id: 0 }.to_json();
         assert_eq!((&tx["v"], &tx["type"], tx.get("yParity")), (&json!("0x25"), &json!("0x0"), None));
         assert_eq!(
             (&tx["value"], &tx["gas"], &tx["nonce"]),

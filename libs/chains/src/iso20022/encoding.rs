@@ -1,5 +1,5 @@
-//! The text of a file, in the encoding that the file itself marks: by a byte-order mark, by its XML declaration, or UTF-8
-//! (XML 1.0, 4.3.3 and appendix F). Nothing is guessed: a bank's reader goes by the same marks.
+//! The text of a file, in the encoding that the file itself marks: by a byte-order mark, by its XML declaration, or
+//! UTF-8 (XML 1.0, 4.3.3 and appendix F). Nothing is guessed: a bank's reader goes by the same marks.
 
 use super::fault::{BadPayment, Fault, excerpt};
 use std::borrow::Cow;
@@ -40,8 +40,8 @@ impl SingleByte {
         }
     }
 
-    /// ISO-8859-1 has only control characters from 0x80 to 0x9F. Some readers take them for those of windows-1252, so they are
-    /// refused.
+    /// ISO-8859-1 has only control characters from 0x80 to 0x9F. Some readers take them for those of windows-1252, so
+    /// they are refused.
     fn character(self, byte: u8) -> Option<char> {
         match (self, byte) {
             (_, 0..=0x7f) => Some(char::from(byte)),

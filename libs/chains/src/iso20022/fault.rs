@@ -124,7 +124,8 @@ pub enum Fault {
     TooManyTransfers,
     /// More transfers than the first edition reads.
     #[error(
-        "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; a policy bundle with `edition = 2` allows {TRANSFERS_MAX}"
+        "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; a policy bundle with `edition = 2` allows \
+         {TRANSFERS_MAX}"
     )]
     TransfersNeedEdition,
     /// More service levels than are read.

@@ -97,7 +97,9 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {
             Fields::read(scheme, |scheme| match scheme.optional("Prtry")? {
-                Some(proprietary) => value::one_of(&proprietary, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported"),
+                Some(proprietary) => {
+                    value::one_of(&proprietary, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported")
+                }
                 None => value::one_of(&scheme.required("Cd")?, &["BBAN"], "only `BBAN` is supported"),
             })
         });

@@ -46,7 +46,8 @@ impl Terms {
 
     /// A transfer's terms in its block.
     pub(super) fn within(self, block: &Self) -> Result<PaymentTerms, BadPayment> {
-        let PaymentType { service, other_services, instrument, urgent } = own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
+        let PaymentType { service, other_services, instrument, urgent } =
+            own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
         let charges = own_or_inherited("ChrgBr", self.charges, &block.charges)?;
         Ok(PaymentTerms { service, other_services, instrument, charges, urgent })
     }

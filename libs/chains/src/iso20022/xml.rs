@@ -1,7 +1,7 @@
 //! Reads bytes into a tree of elements. Takes the part of XML on which all readers agree, within limits.
 
 use super::encoding;
-use super::fault::{BadPayment, Fault, EXCERPT_MAX_CHARS, excerpt};
+use super::fault::{BadPayment, EXCERPT_MAX_CHARS, Fault, excerpt};
 use quick_xml::Reader;
 use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};

@@ -12,14 +12,14 @@ pub enum OtherDocument {
     TypedData,
     /// A Safe transaction as exported by the Safe app and services, without the EIP-712 types that its owners sign.
     #[error(
-        "this is a Safe transaction, which its owners sign as typed data: give `tally sign --typed-data` the document that \
-         has it as `message`, with `types`, `domain` and the `primaryType` `SafeTx`"
+        "this is a Safe transaction, which its owners sign as typed data: give `tally sign --typed-data` the \
+         document that has it as `message`, with `types`, `domain` and the `primaryType` `SafeTx`"
     )]
     SafeTransaction,
     /// An x402 message: a server's payment requirements or a client's response.
     #[error(
-        "this is an x402 message, which is not signed itself; build the authorization that pays it (`TransferWithAuthorization` \
-         of EIP-3009), and give that to `tally sign --typed-data`"
+        "this is an x402 message, which is not signed itself; build the authorization that pays it \
+         (`TransferWithAuthorization` of EIP-3009), and give that to `tally sign --typed-data`"
     )]
     X402,
     /// A transaction for an EVM chain.
@@ -35,7 +35,8 @@ const X402_MEMBERS: [&str; 3] = ["x402Version", "accepts", "payTo"];
 
 /// Members that identify a transaction. `to`, `value`, `data` and `nonce` are left out because a message may have them
 /// too.
-const TRANSACTION_MEMBERS: [&str; 6] = ["chainId", "gas", "gasLimit", "gasPrice", "maxFeePerGas", "maxPriorityFeePerGas"];
+const TRANSACTION_MEMBERS: [&str; 6] =
+    ["chainId", "gas", "gasLimit", "gasPrice", "maxFeePerGas", "maxPriorityFeePerGas"];
 
 /// Any two of these members identify typed data.
 const TYPED_DATA_MEMBERS: [&str; 4] = ["types", "primaryType", "domain", "message"];

@@ -63,7 +63,11 @@ impl<'a> Message<'a> {
         for _ in 0..rest.compact()? {
             // The first account pays the fee and cannot be a program.
             let program = rest.byte().filter(|index| *index != 0).and_then(|index| accounts.get(usize::from(index)))?;
-            instructions.push(Instruction { program, accounts: rest.length_prefixed()?, data: rest.length_prefixed()? });
+            instructions.push(Instruction {
+                program,
+                accounts: rest.length_prefixed()?,
+                data: rest.length_prefixed()?,
+            });
         }
         let (tables, mut looked_up) = (if is_versioned { rest.compact()? } else { 0 }, 0);
         for _ in 0..tables {

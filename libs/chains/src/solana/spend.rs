@@ -1,5 +1,5 @@
-//! The facts of a transaction and the signatures that it asks of a key. One instruction that is not understood makes all
-//! of it opaque: a program may do what it likes with a signer that it is given.
+//! The facts of a transaction and the signatures that it asks of a key. One instruction that is not understood makes
+//! all of it opaque: a program may do what it likes with a signer that it is given.
 
 use super::address::{COMPUTE_BUDGET, SYSTEM, address, child, is_on_curve, parse_address, token_account};
 use super::call::{self, Call};
@@ -10,8 +10,8 @@ use crate::wallet::memo;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign, Wallet};
 use std::collections::BTreeMap;
 use tally_domain::facts::{
-    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, SelfPayment, OpaqueFacts, Payee, Payout, SpendFacts,
-    SpendTerms, TRANSFER,
+    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, OpaqueFacts, Payee, Payout, SelfPayment,
+    SpendFacts, SpendTerms, TRANSFER,
 };
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Network};
@@ -155,7 +155,8 @@ impl Reader<'_> {
         }
         let default_units =
             |program: &Key| if [SYSTEM, COMPUTE_BUDGET].contains(program) { BUILT_IN_UNITS } else { INSTRUCTION_UNITS };
-        let default_units = || self.message.instructions.iter().map(|instruction| default_units(instruction.program)).sum();
+        let default_units =
+            || self.message.instructions.iter().map(|instruction| default_units(instruction.program)).sum();
         let (units, price) =
             (limits.first().copied().unwrap_or_else(default_units).min(UNITS_MAX), prices.first().map_or(0, |n| *n));
         let priority = (u128::from(price) * u128::from(units)).div_ceil(1_000_000);
@@ -229,7 +230,8 @@ impl Reader<'_> {
             }
             Call::TransferTokens { source, destination, amount, checked, .. } => {
                 let mint = checked.map(|(mint, _)| mint).or_else(|| owners.get(&source).map(|(_, mint)| *mint));
-                let unnamed = "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request (--mint)";
+                let unnamed = "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the \
+                     request (--mint)";
                 let mint = mint.ok_or_else(|| opaque(unnamed))?;
                 let (to, payee) = match owners.get(&destination) {
                     Some((owner, _)) if is_on_curve(owner) => (*owner, Payee::Wallet),
@@ -275,7 +277,9 @@ impl Reader<'_> {
     /// fee payer.
     fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
-            Some(path) => facts.retained.push(SelfPayment { asset: payout.asset, amount: payout.amount, path: path.clone() }),
+            Some(path) => {
+                facts.retained.push(SelfPayment { asset: payout.asset, amount: payout.amount, path: path.clone() })
+            }
             None => facts.payouts.push(payout),
         }
     }

@@ -32,7 +32,8 @@ impl<'a> Transaction<'a> {
             || Message::read(bytes).map(|message| Self { signatures: vec![UNSIGNED; message.signers.len()], message });
         // In version 1 the signatures follow the message, and its second byte counts them.
         let v1_signatures = bytes.get(1).map_or(0, |count| usize::from(*count) * SIGNATURE_BYTES);
-        let looks_like_v1 = || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
+        let looks_like_v1 =
+            || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
         let unreadable = || if looks_like_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
         let transaction = whole().or_else(bare).ok_or_else(unreadable)?;
         transaction.check()?;

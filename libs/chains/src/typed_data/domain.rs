@@ -81,8 +81,8 @@ impl Domain {
         self.separator
     }
 
-    /// The chain id in the salt of a domain that has no other. Tokens that were bridged to Polygon have it there (pos-portal,
-    /// `EIP712Base`), because their message signing was made for wallets that are on another chain.
+    /// The chain id in the salt of a domain that has no other. Tokens that were bridged to Polygon have it there
+    /// (pos-portal, `EIP712Base`), because their message signing was made for wallets that are on another chain.
     pub(super) fn chain_in_salt(&self) -> Option<U256> {
         let (None, Some(_), Some(Scalar::FixedBytes(salt))) = (self.chain_id, self.contract, &self.salt) else {
             return None;

@@ -17,7 +17,8 @@ pub enum BadTypedData {
     Other(OtherDocument),
     /// JSON of something else, perhaps the message alone.
     #[error(
-        "typed data is an object with `types`, `primaryType`, `domain` and `message`, and there is neither `types` nor `domain`"
+        "typed data is an object with `types`, `primaryType`, `domain` and `message`, and there is neither `types` \
+         nor `domain`"
     )]
     NoDocument,
     /// A part of the document has the wrong name.

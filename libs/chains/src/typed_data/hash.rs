@@ -1,10 +1,10 @@
-//! `hashStruct` and `encodeData` of EIP-712, over values that are checked on the way. Members that no type has are passed over, as
-//! viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
+//! `hashStruct` and `encodeData` of EIP-712, over values that are checked on the way. Members that no type has are
+//! passed over, as viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
 
 use super::fault::BadTypedData;
 use super::json::{Json, invalid_value};
 use super::types::{Atom, Kind, Types};
-use super::{Fields, DISPLAY_MAX_BYTES, VALUES_MAX};
+use super::{DISPLAY_MAX_BYTES, Fields, VALUES_MAX};
 use crate::address::parse_evm_address;
 use alloy_primitives::{Address, B256, I256, U256, hex, keccak256};
 use std::collections::BTreeMap;
@@ -105,10 +105,13 @@ impl<'a> StructHasher<'a> {
                 for (at, item) in items.iter().enumerate() {
                     data.extend(self.value(element, item, format!("{path}[{at}]"))?);
                 }
-                // "The array values are encoded as the keccak256 hash of the concatenated encodeData of their contents".
+                // "The array values are encoded as the keccak256 hash of the concatenated encodeData of their
+                // contents".
                 Ok(keccak256(data).0)
             }
-            (Kind::List(_, Some(length)), _) => Err(invalid_value(&full_path(&path), value, format!("a list of {length}"))),
+            (Kind::List(_, Some(length)), _) => {
+                Err(invalid_value(&full_path(&path), value, format!("a list of {length}")))
+            }
             (Kind::List(_, None), _) => Err(invalid_value(&full_path(&path), value, "a list")),
         }
     }
@@ -144,7 +147,9 @@ fn full_path(path: &str) -> String {
 pub(super) fn scalar(atom: Atom, value: &Json, path: &str) -> Result<Scalar, BadTypedData> {
     let read = match (atom, value) {
         (Atom::Bool, Json::Bool(b)) => Some(Scalar::Bool(*b)),
-        (Atom::Address, Json::Text(text)) => parse_evm_address(text).ok().map(|address| Scalar::Address(address.into())),
+        (Atom::Address, Json::Text(text)) => {
+            parse_evm_address(text).ok().map(|address| Scalar::Address(address.into()))
+        }
         (Atom::Text, Json::Text(text)) => Some(Scalar::Text(text.clone())),
         (Atom::Bytes, value) => bytes(value).map(Scalar::Bytes),
         (Atom::FixedBytes(n), value) => bytes(value).filter(|bytes| bytes.len() == n).map(Scalar::FixedBytes),
@@ -179,7 +184,8 @@ fn bytes(value: &Json) -> Option<Vec<u8>> {
     hex::decode(digits).ok()
 }
 
-/// The content of an object as `JSON.stringify` saves it, with its class: a `Buffer` of Node.js, a `BigNumber` of ethers 5.
+/// The content of an object as `JSON.stringify` saves it, with its class: a `Buffer` of Node.js, a `BigNumber` of
+/// ethers 5.
 fn unwrap_js_object<'a>(class: &str, member: &str, value: &'a Json) -> Option<&'a Json> {
     let Json::Map(members) = value else { return None };
     match members.as_slice() {

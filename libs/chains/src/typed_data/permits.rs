@@ -8,10 +8,10 @@
 use super::domain::Domain;
 use super::hash::Scalar;
 use super::values::Values;
-use crate::evm::{PERMIT2, amount, lower_hex, allowance_cap};
+use crate::evm::{PERMIT2, allowance_cap, amount, lower_hex};
 use alloy_primitives::Address;
 use tally_domain::Edition;
-use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
 
 const ERC2612: &str = "Permit(address owner,address spender,uint256 value,uint256 nonce,uint256 deadline)";
 const DAI: &str = "Permit(address holder,address spender,uint256 nonce,uint256 expiry,bool allowed)";
@@ -54,7 +54,9 @@ pub(super) fn allowances(
         Edition::Two => {
             // A permit without a chain is valid on every chain, so its stated amount is not a bound.
             let bounded = domain.chain_id.or_else(|| domain.chain_in_salt());
-            let read = bounded.and_then(|_| standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values)));
+            let read = bounded.and_then(|_| {
+                standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values))
+            });
             read.unwrap_or_else(|| by_name(domain, primary_type, values).into_iter().collect())
         }
     }
@@ -88,14 +90,23 @@ fn nft_allowances(contract: Address, encode_type: &str, values: Values<'_>) -> O
             (AssetRef::Item { contract: lower_hex(contract), id }, AllowanceCap::UpTo(Amount::from(1)), "spender")
         }
         NFT_PERMIT_FOR_ALL => {
-            let most = if values.flag("approved")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
+            let most =
+                if values.flag("approved")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
             (AssetRef::Collection(lower_hex(contract)), most, "operator")
         }
         _ => return None,
     };
     let spender = lower_hex(values.address(spender)?);
     let use_by = values.timestamp("deadline");
-    Some(vec![Allowance { asset, cap: most, owner: String::new(), registry: lower_hex(contract), spender, submit_by: use_by, expires_at: None }])
+    Some(vec![Allowance {
+        asset,
+        cap: most,
+        owner: String::new(),
+        registry: lower_hex(contract),
+        spender,
+        submit_by: use_by,
+        expires_at: None,
+    }])
 }
 
 /// The allowances of a message whose type is known in full.
@@ -107,9 +118,15 @@ fn standard_allowances(contract: Address, encode_type: &str, values: Values<'_>)
             Some(vec![message.token_permit("owner", contract, most, values.timestamp("deadline"))?])
         }
         DAI => {
-            let most = if values.flag("allowed")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
+            let most =
+                if values.flag("allowed")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
             // DAI: "expiry == 0 || now <= expiry".
-            Some(vec![message.token_permit("holder", contract, most, values.timestamp("expiry").filter(|at| *at != 0))?])
+            Some(vec![message.token_permit(
+                "holder",
+                contract,
+                most,
+                values.timestamp("expiry").filter(|at| *at != 0),
+            )?])
         }
         PERMIT_SINGLE if contract == PERMIT2 => Some(vec![message.details("details")?]),
         PERMIT_BATCH if contract == PERMIT2 => message.each("details", |path| message.details(path)),

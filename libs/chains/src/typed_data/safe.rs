@@ -8,9 +8,11 @@ use tally_domain::Edition;
 use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
 
 /// Its hash is `SAFE_TX_TYPEHASH` in Safe's contracts from version 1.0 on.
-const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 baseGas,uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce)";
+const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 \
+     baseGas,uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce)";
 
-/// Safe's `MultiSend` and `MultiSendCallOnly`, which make several calls for a Safe that delegates to them: versions 1.1.1 to
+/// Safe's `MultiSend` and `MultiSendCallOnly`, which make several calls for a Safe that delegates to them: versions
+/// 1.1.1 to
 /// 1.5.0 at every address that `safe-deployments` names. Code elsewhere may do anything, whatever it is called.
 const MULTI_SEND: [Address; 11] = [
     address!("0x8D29bE29923b68abfDD21e541b9374737B49cdAD"),
@@ -63,10 +65,14 @@ pub(super) fn transaction(
         Some(calls) => (lower_hex(call.to), calls),
         None => (String::new(), vec![call]),
     };
-    Some(SafeTransaction { batch: batch_contract, calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect() })
+    Some(SafeTransaction {
+        batch: batch_contract,
+        calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect(),
+    })
 }
 
-/// The calls of a batch: for each a byte for the operation, the address, the value, the length of the data, and the data.
+/// The calls of a batch: for each a byte for the operation, the address, the value, the length of the data, and the
+/// data.
 fn unpack_calls(mut rest: &[u8]) -> Option<Vec<Call<'_>>> {
     let mut calls = Vec::new();
     while let Some((operation, after)) = rest.split_first() {

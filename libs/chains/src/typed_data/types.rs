@@ -92,8 +92,9 @@ impl Types {
         }
     }
 
-    /// "The type of a struct is encoded as `name(member1,member2,..)`. If it references other struct types, then the set
-    /// of referenced struct types is collected, sorted by name and appended to the encoding" (definition of encodeType).
+    /// "The type of a struct is encoded as `name(member1,member2,..)`. If it references other struct types, then the
+    /// set of referenced struct types is collected, sorted by name and appended to the encoding" (definition of
+    /// encodeType).
     pub(super) fn encode_type(&self, name: &str) -> Result<String, BadTypedData> {
         let (mut found, mut open) = (BTreeSet::new(), vec![name]);
         while let Some(next) = open.pop() {

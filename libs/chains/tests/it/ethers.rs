@@ -69,7 +69,14 @@ fn word(bytes: &[u8]) -> [u8; 32] {
 }
 
 /// Puts the published signature into the unsigned transaction: the published signed one must come out, and its signer.
-fn assert_matches_vector(content: &[u8], decoded: &Decoded, signed: &[u8], list: &[u8], signer: &str, parity: impl Fn(u64) -> u64) {
+fn assert_matches_vector(
+    content: &[u8],
+    decoded: &Decoded,
+    signed: &[u8],
+    list: &[u8],
+    signer: &str,
+    parity: impl Fn(u64) -> u64,
+) {
     let [v, r, s] = last_items::<3>(list);
     let parity = u8::try_from(parity(v.iter().fold(0, |n, b| n * 256 + u64::from(*b)))).unwrap();
     let (r, s) = (word(&r), word(&s));
@@ -99,7 +106,9 @@ fn legacy_transactions_are_accepted_only_with_eip_155() {
         read += 1;
         assert_eq!(chain_of(PayloadKind::EvmTransaction, &content).unwrap(), "eip155:5");
         let signed = bytes(&case, "signedTransactionChainId5");
-        assert_matches_vector(&content, &decoded, &signed, &signed, case["accountAddress"].as_str().unwrap(), |v| v - 35 - 2 * 5);
+        assert_matches_vector(&content, &decoded, &signed, &signed, case["accountAddress"].as_str().unwrap(), |v| {
+            v - 35 - 2 * 5
+        });
         // A signed one is not signed again.
         assert_eq!(evm("eip155:5", &signed).unwrap_err().reason(), Reason::TxUnparseable);
         let unbound = evm("eip155:5", &bytes(&case, "unsignedTransaction")).unwrap_err();

@@ -103,10 +103,14 @@ fn later_versions_are_parsed_with_their_own_element_names() {
     assert_eq!(transfer.creditor.as_str(), "other:USABA:021000021/87654");
     assert_eq!(facts(&V11.replace("001.11", "001.09")), f);
 
-    let assert_message = |file: &str, phrase: &str| assert!(fault(file).to_string().contains(phrase), "{}", fault(file));
+    let assert_message =
+        |file: &str, phrase: &str| assert!(fault(file).to_string().contains(phrase), "{}", fault(file));
     let later = V3.replace("001.03", "001.09");
     assert_message(&later, "put it into `Dt`: `<Dt>2026-11-23</Dt>`");
-    assert_message(&later.replace("<ReqdExctnDt>2026-11-23<", "<ReqdExctnDt><Dt>2026-11-23</Dt><"), "no `BIC`; write `BICFI`");
+    assert_message(
+        &later.replace("<ReqdExctnDt>2026-11-23<", "<ReqdExctnDt><Dt>2026-11-23</Dt><"),
+        "no `BIC`; write `BICFI`",
+    );
     let earlier = V9.replace("001.09", "001.03");
     assert_message(&earlier, "has the date itself");
     assert_message(&earlier.replace("<DtTm>2026-11-23T09:00:00Z</DtTm>", "2026-11-23"), "no `BICFI`; write `BIC`");
@@ -181,7 +185,8 @@ fn an_unknown_element_is_refused_wherever_it_is() {
             let changed = format!("{}<Xtra>1</Xtra>{}", &file[..at], &file[at..]);
             let party_id = |i: usize| open[i] == "Id" && ["InitgPty", "Dbtr", "Cdtr"].contains(&open[i - 1].as_str());
             let bank_part = |i: usize| open[i] == "Nm" && open[i - 1] == "FinInstnId";
-            let informational = (1..open.len()).any(|i| INFORMATIONAL.contains(&open[i].as_str()) || party_id(i) || bank_part(i))
+            let informational = (1..open.len())
+                .any(|i| INFORMATIONAL.contains(&open[i].as_str()) || party_id(i) || bank_part(i))
                 || open.last().is_some_and(|name| name == "Nm" && open.iter().any(|o| o.ends_with("Acct")));
             if informational {
                 assert_eq!(facts(&changed), facts(file), "{open:?}");

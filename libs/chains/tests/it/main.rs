@@ -1,4 +1,5 @@
-//! The decoders of payloads, through the public interface. One program, because each further one is compiled and linked by itself.
+//! The decoders of payloads, through the public interface. One program, because each further one is compiled and linked
+//! by itself.
 #![allow(
     clippy::indexing_slicing,
     clippy::panic,
@@ -18,10 +19,10 @@ mod hsm;
 mod iso20022;
 mod iso20022_refused;
 mod message;
+mod non_canonical;
 mod psbt;
 mod safe;
 mod sender;
-mod non_canonical;
 mod solana;
 mod tokens;
 mod typed_data;

@@ -66,8 +66,8 @@ fn non_text_message_reports_the_reason_and_position() {
     assert_eq!((why(b"\xef\xbb\xbfhello"), why(b"hello\r\n")), (String::new(), String::new()));
 }
 
-/// `StdSignDoc` of the Cosmos SDK, which chains check as SHA-256 of it, or under the prefix of EIP-191 (`SIGN_MODE_EIP_191`);
-/// and a transaction of MultiversX, which Ed25519 signs as JSON.
+/// `StdSignDoc` of the Cosmos SDK, which chains check as SHA-256 of it, or under the prefix of EIP-191
+/// (`SIGN_MODE_EIP_191`); and a transaction of MultiversX, which Ed25519 signs as JSON.
 #[test]
 fn message_that_a_chain_accepts_as_a_transaction_is_not_text() {
     let send = r#"{"account_number":"9","chain_id":"interwoven-1","fee":{"amount":[],"gas":"90000"},"memo":"","msgs":[{"type":"cosmos-sdk/MsgSend","value":{}}],"sequence":"3"}"#;
@@ -90,8 +90,8 @@ fn message_that_a_chain_accepts_as_a_transaction_is_not_text() {
     }
 }
 
-/// A transfer of 1.5 SOL as the official library (`solana-message`, through solders 0.29) writes it: without a version, as
-/// version 0, the same with a table of accounts, as version 1, and that with a fee.
+/// A transfer of 1.5 SOL as the official library (`solana-message`, through solders 0.29) writes it: without a version,
+/// as version 0, the same with a table of accounts, as version 1, and that with a fee.
 fn solana_messages() -> [Vec<u8>; 5] {
     let key = |byte: &str| byte.repeat(32);
     let (payer, payee, system, hash, table) = (key("11"), key("22"), key("00"), key("33"), key("44"));

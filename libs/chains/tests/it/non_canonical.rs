@@ -374,7 +374,10 @@ fn blobs_and_delegations_are_rejected_with_a_hint() {
         for content in [unsigned, signed] {
             let e = evm(&content).unwrap_err();
             assert_eq!((e.reason(), &e), (Reason::TxType, &error));
-            assert!(e.to_string().contains("are not signed") && e.to_string().contains("EIP-1559 transaction (type 0x02)"), "{e}");
+            assert!(
+                e.to_string().contains("are not signed") && e.to_string().contains("EIP-1559 transaction (type 0x02)"),
+                "{e}"
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, Bytes, U256, address, keccak256};
 use alloy_sol_types::SolValue;
 use tally_chains::{Decoded, EvmFees, EvmFields, decode_as, evm_address, evm_unsigned, parse_evm_address};
-use tally_domain::facts::{self, Allowance, Amount, AssetRef, Facts, AllowanceCap, Movement, TransactionFacts};
+use tally_domain::facts::{self, Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, TransactionFacts};
 use tally_domain::{Edition, PayloadKind, Scheme};
 
 // As the EIPs write them.
@@ -188,11 +188,18 @@ fn submitted_permits_report_owner_and_deadline() {
 #[test]
 fn permit2_is_known_at_its_own_address_only() {
     let approve = |amount: U256, expiration| call!(PERMIT2_APPROVE, TOKEN, BOB, amount, n(expiration));
-    let permit2_allowance = |most, ends| Allowance { registry: lower(PERMIT2), expires_at: Some(ends), ..allowance(token(), most) };
+    let permit2_allowance =
+        |most, ends| Allowance { registry: lower(PERMIT2), expires_at: Some(ends), ..allowance(token(), most) };
     assert_eq!(decoded_call(PERMIT2, approve(n(5), 99)).allowances, [permit2_allowance(up_to(5), 99)]);
-    assert_eq!(decoded_call(PERMIT2, approve(U256::MAX >> 96, 99)).allowances, [permit2_allowance(AllowanceCap::Unlimited, 99)]);
+    assert_eq!(
+        decoded_call(PERMIT2, approve(U256::MAX >> 96, 99)).allowances,
+        [permit2_allowance(AllowanceCap::Unlimited, 99)]
+    );
     // `expiration` has 48 bits, and no value means "never". 0 means the transaction's own block.
-    assert_eq!(decoded_call(PERMIT2, approve(n(5), (1 << 48) - 1)).allowances, [permit2_allowance(up_to(5), (1 << 48) - 1)]);
+    assert_eq!(
+        decoded_call(PERMIT2, approve(n(5), (1 << 48) - 1)).allowances,
+        [permit2_allowance(up_to(5), (1 << 48) - 1)]
+    );
     assert_eq!(decoded_call(PERMIT2, approve(n(5), 0)).allowances, [permit2_allowance(up_to(5), 0)]);
     for (amount, expiration) in [(U256::MAX >> 95, 99), (n(5), 1 << 48)] {
         assert!(opaque(PERMIT2, &approve(amount, expiration)).starts_with("call whose data"));
@@ -217,7 +224,10 @@ fn a_multicall_is_understood_if_each_call_in_it_is() {
     let both = call!(MULTICALL, vec![transfer.clone(), approve.clone()]);
     let tx = decoded_call(TOKEN, both.clone());
     assert_eq!(tx.method, "multicall");
-    assert_eq!((tx.movements, tx.allowances), (vec![movement(token(), 1, None, ALICE)], vec![allowance(token(), up_to(2))]));
+    assert_eq!(
+        (tx.movements, tx.allowances),
+        (vec![movement(token(), 1, None, ALICE)], vec![allowance(token(), up_to(2))])
+    );
     let why = |calls: Vec<Bytes>| opaque(TOKEN, &call!(MULTICALL, calls));
     let unknown: Bytes = call!(INCREASE, BOB, n(2)).into();
     assert_eq!(why(vec![transfer.clone(), unknown]), "call 2 of a multicall: contract call with selector 0x39509351");
@@ -316,7 +326,9 @@ fn attribution_suffix_is_not_part_of_the_call() {
     assert_eq!(decoded_call(TOKEN, [list, suffix.clone()].concat()).movements, expected.movements);
     // The digest covers the whole input. Edition 1 does not recognise attributions.
     let old = decoded(Edition::One, TOKEN, &attributed, 0);
-    assert!(matches!(&old.facts, Facts::Opaque(opaque) if opaque.description.contains("not the one encoding of transfer")));
+    assert!(
+        matches!(&old.facts, Facts::Opaque(opaque) if opaque.description.contains("not the one encoding of transfer"))
+    );
     assert_eq!(old.jobs.first().to_sign, decoded(Edition::Two, TOKEN, &attributed, 0).jobs.first().to_sign);
 
     for near in [

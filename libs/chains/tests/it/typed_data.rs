@@ -4,7 +4,7 @@ use crate::common::typed::*;
 use alloy_primitives::{B256, U256, b256, keccak256};
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, decode_as, decode_hsm, evm_address};
-use tally_domain::facts::{Allowance, Amount, AssetRef, Authorization, Facts, AllowanceCap, Movement, TypedDataFacts};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, Movement, TypedDataFacts};
 use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
 const BOB: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
@@ -65,7 +65,15 @@ fn address_word(address: &str) -> B256 {
 
 fn allowed(keeper: &str, token: &str, most: AllowanceCap, use_by: Option<u64>, ends: Option<u64>) -> Allowance {
     let asset = AssetRef::Contract(token.into());
-    Allowance { asset, cap: most, owner: String::new(), registry: keeper.into(), spender: BOB.into(), submit_by: use_by, expires_at: ends }
+    Allowance {
+        asset,
+        cap: most,
+        owner: String::new(),
+        registry: keeper.into(),
+        spender: BOB.into(),
+        submit_by: use_by,
+        expires_at: ends,
+    }
 }
 
 fn up_to(n: u128) -> AllowanceCap {

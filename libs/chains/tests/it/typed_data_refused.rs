@@ -3,7 +3,7 @@
 use crate::common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{
-    BadTypedData, ChainError, OtherDocument, DISPLAY_MAX_BYTES, VALUES_MAX, decode, decode_as, read_json,
+    BadTypedData, ChainError, DISPLAY_MAX_BYTES, OtherDocument, VALUES_MAX, decode, decode_as, read_json,
 };
 use tally_domain::{Edition, PayloadKind, Reason, Scheme};
 
@@ -101,7 +101,10 @@ fn number_is_accepted_only_if_exact_as_a_double() {
     }
     for number in ["9007199254740993", "1797923475663000000", "18446744073709551615", "100000000000000000001", "-0"] {
         let error_text = read("int256", number).unwrap_err().to_string();
-        assert!(error_text.contains("`message.price` is a number that JSON parsers may round; it must be int256: "), "{error_text}");
+        assert!(
+            error_text.contains("`message.price` is a number that JSON parsers may round; it must be int256: "),
+            "{error_text}"
+        );
     }
     // As a body of JSON-RPC is read.
     let document: Value = read_json(&ticket("uint256", "100000000000000000001"), 0).unwrap();
@@ -171,10 +174,9 @@ fn errors_report_the_actual_and_expected_value() {
     );
     assert_eq!(error_text("string", "null"), "typed data: `message.price` is null; it must be string: text in quotes");
     assert_eq!(error_text("bool[]", "{}"), "typed data: `message.price` is an object; it must be a list");
-    assert!(
-        error_text("uint", "1")
-            .contains("`uint` is not valid in a type definition: wallets interpret it inconsistently; specify the bit width")
-    );
+    assert!(error_text("uint", "1").contains(
+        "`uint` is not valid in a type definition: wallets interpret it inconsistently; specify the bit width"
+    ));
     // Cut in the middle, so that the place at the end is still there.
     let long = error_text("bool", &format!("\"{}\"", "x".repeat(50_000)));
     assert!(long.len() < 400 && long.ends_with("x\"; it must be bool: true or false, without quotes"), "{long}");
@@ -205,7 +207,8 @@ fn domain_with_a_non_standard_type_is_rejected() {
     );
     assert_eq!(
         error_text(members(&[("uint8", "chainId")]), json!({ "chainId": 137_000 })),
-        "`domain.chainId` is 137000; it must be uint8: a non-negative whole number, with all of its digits and in quotes"
+        "`domain.chainId` is 137000; it must be uint8: a non-negative whole number, with all of its digits and in \
+         quotes"
     );
     let more = error_text(members(&[("uint256", "chainId"), ("string", "url")]), json!({ "chainId": 1 }));
     assert!(more.starts_with("`types.EIP712Domain.url` is not valid in a type definition"), "{more}");

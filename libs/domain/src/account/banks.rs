@@ -30,7 +30,8 @@ impl Account {
                 None => found.extend([part.to_owned(), part.chars().take(8).collect()]),
             }
         }
-        let in_iban = CLEARING_IN_IBAN.into_iter().filter(|(country, ..)| self.is_iban() && self.0.starts_with(country));
+        let in_iban =
+            CLEARING_IN_IBAN.into_iter().filter(|(country, ..)| self.is_iban() && self.0.starts_with(country));
         found.extend(in_iban.filter_map(|(_, system, at)| Some(format!("{system}:{}", self.0.get(at)?))));
         found
     }

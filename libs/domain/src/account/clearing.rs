@@ -22,7 +22,8 @@ pub(super) struct System {
 pub(super) const SYSTEMS: [System; 15] = [
     System { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: "an Austrian bank code has 5 digits, such as `19043`" },
     System { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: "an Australian BSB has 6 digits, such as `062000`" },
-    System { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`" },
+    System { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; \
+         or it is written as on cheques, `00123-003`" },
     System { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
     System { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: "a SIC number has 6 digits, such as `001008`" },
     System { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: "a German bank code has 8 digits, such as `37040044`" },
@@ -31,7 +32,8 @@ pub(super) const SYSTEMS: [System; 15] = [
     System { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
     System { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: "a New Zealand bank and branch have 6 digits, such as `010102`" },
     System { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: "a Polish bank code has 8 digits, such as `10901014`" },
-    System { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`" },
+    System { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, \
+         such as `8327-9`" },
     System { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: "an American routing number (ABA) has 9 digits, such as `021000021`" },
     System { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: "a CHIPS participant number has 4 digits, such as `0002`" },
     System { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: "a South African branch code has 6 digits, such as `051001`" },

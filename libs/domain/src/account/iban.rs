@@ -127,7 +127,9 @@ pub(super) fn check(text: &str) -> Result<(), BadIban> {
     if expected != actual {
         return Err(BadIban::Length { country, expected, actual });
     }
-    if let Some((at, (expected, given))) = form.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.accepts(*c)) {
+    if let Some((at, (expected, given))) =
+        form.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.accepts(*c))
+    {
         return Err(BadIban::Character { country, at: at + 5, expected: expected.name(), given });
     }
     if has_valid_check_digits(text) { Ok(()) } else { Err(BadIban::Check) }

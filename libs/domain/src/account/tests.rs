@@ -259,7 +259,10 @@ fn bank_code_prefix_is_stripped_from_the_account_number() {
 fn british_iban_matches_its_sort_code_and_account_number() {
     let name = |text: &str| Account::parse(text).unwrap().canonical();
     let iban = name("GB29NWBK60161331926819");
-    assert!(iban.is_same_account(&name("other:GBDSC:60-16-13/31926819")) && name("other:GBDSC:601613/31926819").is_same_account(&iban));
+    assert!(
+        iban.is_same_account(&name("other:GBDSC:60-16-13/31926819"))
+            && name("other:GBDSC:601613/31926819").is_same_account(&iban)
+    );
     for other in ["other:GBDSC:601613/31926818", "other:GBDSC:601614/31926819", "other:NWBKGB2L/31926819"] {
         assert!(!iban.is_same_account(&name(other)), "{other}");
     }

@@ -115,7 +115,11 @@ impl SpendFacts {
 
     /// The total of one asset that is paid to the key's own addresses.
     pub fn retained(&self, asset: &AssetRef) -> u128 {
-        self.retained.iter().filter(|retained| retained.asset == *asset).map(|retained| u128::from(retained.amount)).sum()
+        self.retained
+            .iter()
+            .filter(|retained| retained.asset == *asset)
+            .map(|retained| u128::from(retained.amount))
+            .sum()
     }
 
     /// The durable nonce, if the transaction has one.

@@ -34,7 +34,8 @@ pub enum Action {
     RetireKey,
     /// Destroy the secret of a retired key.
     DestroyKey,
-    /// Give the key's holders new shares; the content is a [`crate::key::change::ShareOrder`], here and in the next two.
+    /// Give the key's holders new shares; the content is a [`crate::key::change::ShareOrder`], here and in the next
+    /// two.
     RefreshKey,
     /// Give the key's holders new shares, also those that have lost theirs.
     RepairKey,

@@ -7,6 +7,9 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// Deprecated name of [`ShareChangeParams`].
+pub use self::ShareChangeParams as ShareOrder;
+
 /// The operation that creates new shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareChange {

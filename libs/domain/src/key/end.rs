@@ -11,6 +11,9 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// Deprecated name of [`RetirementState`].
+pub use self::RetirementState as EndState;
+
 /// DSSE payload type of a node's vote to retire or to destroy a key.
 pub const RETIREMENT_TYPE: &str = "application/vnd.tally.key-end.v1+protobuf";
 
@@ -197,7 +200,9 @@ impl RetirementVote {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             key: KeyName::parse(&b.key).ok()?,
             record: Digest::from_slice(&b.record)?,
-            stage: [KeyRetirement::Retire, KeyRetirement::Destroy].into_iter().find(|stage| *stage as u32 == b.stage)?,
+            stage: [KeyRetirement::Retire, KeyRetirement::Destroy]
+                .into_iter()
+                .find(|stage| *stage as u32 == b.stage)?,
             tenant: Tenant::parse(&b.tenant).ok()?,
             request_id: RequestId::from_slice(&b.request_id)?,
             intent: Digest::from_slice(&b.intent)?,

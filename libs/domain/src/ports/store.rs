@@ -2,39 +2,39 @@
 //! committed in the same transaction.
 
 mod approvals;
+mod buckets;
 mod bundle;
 mod epoch;
 mod error;
 mod freeze;
-mod state_sync;
 pub mod hsm_backup;
 mod kek;
-mod retirement;
-mod buckets;
 mod outbox;
+mod retirement;
 mod rows;
 pub mod rules;
+mod state_sync;
 pub mod tokens;
 mod write;
 
 pub use approvals::*;
+pub use buckets::*;
 pub use bundle::*;
 pub use epoch::*;
 pub use error::*;
 pub use freeze::*;
-pub use state_sync::*;
 pub use kek::*;
-pub use retirement::*;
-pub use buckets::*;
 pub use outbox::*;
+pub use retirement::*;
 pub use rows::*;
+pub use state_sync::*;
 pub use write::*;
 
 use super::Pending;
-use crate::reservation::BucketLedger;
 use crate::detached::ContentId;
 use crate::ids::{Incarnation, KeyName, NodeName, RequestId, Tenant};
 use crate::limit::BucketId;
+use crate::reservation::BucketLedger;
 
 /// The durable state of one node. A read sees every write batch whose future completed before the read began.
 pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {

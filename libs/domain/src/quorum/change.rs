@@ -26,7 +26,10 @@ pub struct RosterChange {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadRosterChange {
     /// Each of the remaining nodes could be malicious or have missed a quorum certificate.
-    #[error("{stay} of the nodes would remain, but {needed} are needed to guarantee that every quorum certificate is known to an honest one")]
+    #[error(
+        "{stay} of the nodes would remain, but {needed} are needed to guarantee that every quorum certificate is \
+         known to an honest one"
+    )]
     TooFewStay {
         /// Nodes that stay.
         stay: usize,
@@ -34,7 +37,10 @@ pub enum BadRosterChange {
         needed: usize,
     },
     /// A new quorum is not guaranteed to overlap enough with an earlier one.
-    #[error("a quorum would be {votes} nodes, but {needed} are needed to overlap safely with every earlier quorum; keep more nodes")]
+    #[error(
+        "a quorum would be {votes} nodes, but {needed} are needed to overlap safely with every earlier quorum; keep \
+         more nodes"
+    )]
     QuorumTooSmall {
         /// Votes of a quorum of the new roster.
         votes: usize,
@@ -146,8 +152,8 @@ fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadRosterChange>
     Ok(())
 }
 
-/// The quorum without the nodes in `removed`. It needs as many votes as before, or all remaining nodes if those are fewer.
-/// It can never be reached if too few remain.
+/// The quorum without the nodes in `removed`. It needs as many votes as before, or all remaining nodes if those are
+/// fewer. It can never be reached if too few remain.
 pub fn quorum_without(before: &Roster, removed: &BTreeSet<NodeName>) -> Quorum {
     let all = Quorum::of(before);
     if removed.is_empty() {

@@ -24,7 +24,8 @@ pub struct NodeAssignment {
 pub enum BadNodeAssignment {
     /// Parts are missing.
     #[error(
-        "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values from the node's enrolment file (append `,witness` for a witness), or NODE=none"
+        "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values from the node's enrolment file (append `,witness` for a \
+         witness), or NODE=none"
     )]
     Form,
     /// The node name is invalid.
@@ -108,6 +109,8 @@ pub fn consents(before: &Roster, after: &Roster) -> Vec<Consent> {
         let key = new_key.or(moved.then_some(new.tls_spki_sha256.as_str()))?;
         Some(NodeAssignment { node: new.name.clone(), machine: Some((new.identity.clone(), key.into(), new.role)) })
     };
-    let assignments = left.chain(after.nodes.iter().filter_map(changed)).map(|assignment| Consent::NodeAssignment(Box::new(assignment)));
+    let assignments = left
+        .chain(after.nodes.iter().filter_map(changed))
+        .map(|assignment| Consent::NodeAssignment(Box::new(assignment)));
     assignments.chain(RosterChange::between(before, after).tolerance.map(Consent::Voting)).collect()
 }

@@ -1,7 +1,7 @@
 //! The error that a caller receives: a reason, a typed cause for programs, and human-readable details.
 
 use super::Reason;
-use crate::{FreezeName, LimitId, ApproverName, Scope};
+use crate::{ApproverName, FreezeName, LimitId, Scope};
 use std::collections::BTreeMap;
 
 /// A denial or other error that is returned to the caller, with its details. It never contains secrets or the text of

@@ -59,8 +59,9 @@ mod tests {
     #[test]
     fn single_use_identifier_depends_on_every_field() {
         let (acme, globex) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap());
-        let of =
-            |tenant, request, intent| Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).exclusion_key;
+        let of = |tenant, request, intent| {
+            Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).exclusion_key
+        };
         let names = [
             of(&acme, 1, 1),
             of(&acme, 1, 2),

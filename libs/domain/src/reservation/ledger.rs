@@ -4,7 +4,7 @@
 mod index;
 mod units;
 
-use super::{RESERVATIONS_MAX, Claimant, ISSUED_AT_TOLERANCE_MS, Interval, BucketReservation, horizon_ms};
+use super::{BucketReservation, Claimant, ISSUED_AT_TOLERANCE_MS, Interval, RESERVATIONS_MAX, horizon_ms};
 use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use index::Index;
 use std::cmp::Ordering;
@@ -82,8 +82,8 @@ impl BucketLedger {
     /// Builds a partial view of a bucket that is sufficient to decide on one reservation.
     ///
     /// `voted` must contain all of the request's own reservations, every overlapping range of other requests, and one
-    /// range above the bucket's maximum if there is any. `reserved_by_others` is the total that others have reserved, if the decision
-    /// needs it.
+    /// range above the bucket's maximum if there is any. `reserved_by_others` is the total that others have reserved,
+    /// if the decision needs it.
     pub fn partial(pruned_before: UnixMillis, voted: Vec<VotedReservation>, reserved_by_others: u128) -> Self {
         Self { reserved_by_others: Some(reserved_by_others), ..Self::new(pruned_before, voted) }
     }
@@ -113,14 +113,20 @@ impl BucketLedger {
     ///
     /// # Errors
     /// [`ReservationConflict`].
-    pub fn evaluate(&self, claimant: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<VotedReservation, ReservationConflict> {
+    pub fn evaluate(
+        &self,
+        claimant: &Claimant,
+        reservation: &BucketReservation,
+        issued_at: UnixMillis,
+    ) -> Result<VotedReservation, ReservationConflict> {
         let horizon = horizon_ms(reservation.window_ms);
         // INVARIANT: a pruned reservation is at least a horizon older than any that gets a vote, so they cannot
         // conflict. If a clock ran ahead and the voter pruned too much, it refuses to vote until time has caught up.
         if issued_at < self.pruned_before.plus(horizon) {
             return Err(ReservationConflict::Pruned);
         }
-        let first_conflict = |range: &Interval| self.conflicts(*range, claimant, issued_at, reservation.window_ms).next();
+        let first_conflict =
+            |range: &Interval| self.conflicts(*range, claimant, issued_at, reservation.window_ms).next();
         if let Some(conflict) = reservation.intervals.iter().find_map(first_conflict) {
             return Err(ReservationConflict::Overlap(conflict));
         }
@@ -136,7 +142,13 @@ impl BucketLedger {
             return Err(ReservationConflict::TooMany);
         }
         let nth = own().map(|v| v.nth).max().unwrap_or(0).saturating_add(1);
-        Ok(VotedReservation { claimant: claimant.clone(), nth, intervals: reservation.intervals.clone(), first: issued_at, last: issued_at })
+        Ok(VotedReservation {
+            claimant: claimant.clone(),
+            nth,
+            intervals: reservation.intervals.clone(),
+            first: issued_at,
+            last: issued_at,
+        })
     }
 
     /// Returns other claimants' ranges that conflict with this range at time `at`.
@@ -148,7 +160,8 @@ impl BucketLedger {
         window_ms: u64,
     ) -> impl Iterator<Item = Interval> {
         let horizon = horizon_ms(window_ms);
-        let conflicts = self.index.overlapping(range).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
+        let conflicts =
+            self.index.overlapping(range).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
         conflicts.map(|(range, _)| range)
     }
 
@@ -169,7 +182,12 @@ impl BucketLedger {
 
     /// Returns the ranges that a leader must avoid when it looks for free budget at time `at`. Ranges that conflict
     /// with the reservation come first, then those above it, then those below it.
-    pub fn occupied_around(&self, claimant: &Claimant, reservation: &BucketReservation, at: UnixMillis) -> impl Iterator<Item = Interval> {
+    pub fn occupied_around(
+        &self,
+        claimant: &Claimant,
+        reservation: &BucketReservation,
+        at: UnixMillis,
+    ) -> impl Iterator<Item = Interval> {
         let horizon = horizon_ms(reservation.window_ms);
         let from = reservation.intervals.first().map_or(0, |range| range.from);
         let to = reservation.intervals.last().map_or(0, |range| range.to);
@@ -177,7 +195,9 @@ impl BucketLedger {
         let here = reservation.intervals.iter().flat_map(|range| self.index.overlapping(*range));
         let nearby = rest.into_iter().flatten().flat_map(|range| self.index.within(range));
         let nearby = nearby.filter(move |(range, _)| range.from >= to || range.to <= from);
-        here.chain(nearby).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon)).map(|(range, _)| range)
+        here.chain(nearby)
+            .filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon))
+            .map(|(range, _)| range)
     }
 
     /// This claimant's reservations, ordered by request and number.

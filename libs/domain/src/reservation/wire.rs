@@ -1,6 +1,6 @@
 //! The canonical encoding of reservations in votes.
 
-use super::{BadReservation, Reservations, Interval, BucketReservation};
+use super::{BadReservation, BucketReservation, Interval, Reservations};
 use crate::digest::Digest;
 use crate::intent::decode_canonical;
 use crate::limit::BucketId;

@@ -7,10 +7,10 @@
 //! certificate of one kind is therefore never accepted as the other.
 
 use super::{BadCertificate, QuorumCertificate, VoteBody};
-use crate::reservation::Reservations;
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};
 use crate::quorum::Quorum;
+use crate::reservation::Reservations;
 use crate::roster::Roster;
 
 /// A task that one node does alone.

@@ -21,12 +21,14 @@ pub enum BadContext {
     TooMany,
     /// A key is empty, is too long, or contains a forbidden character.
     #[error(
-        "`{0}` is not a valid encryption context key: use 1 to {CONTEXT_KEY_MAX_BYTES} bytes without `=` or control characters"
+        "`{0}` is not a valid encryption context key: use 1 to {CONTEXT_KEY_MAX_BYTES} bytes without `=` or control \
+         characters"
     )]
     Key(String),
     /// A value is too long or contains a control character.
     #[error(
-        "the value of `{0}` is not valid in an encryption context: use at most {CONTEXT_VALUE_MAX_BYTES} bytes without control characters"
+        "the value of `{0}` is not valid in an encryption context: use at most {CONTEXT_VALUE_MAX_BYTES} bytes \
+         without control characters"
     )]
     Value(String),
     /// A key occurs twice.

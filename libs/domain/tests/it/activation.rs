@@ -4,7 +4,7 @@ use prost::Message as _;
 use tally_domain::activation::{
     BUNDLE_VETO_TYPE, BUNDLE_VOTE_TYPE, BundleCertificate, BundleName, BundleVeto, BundleVote, VetoSpec,
 };
-use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
+use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};

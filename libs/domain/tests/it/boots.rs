@@ -1,6 +1,6 @@
 //! Boot certificates: a cached verification applies only to the same bytes under the same identity key.
 
-use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert};
+use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};

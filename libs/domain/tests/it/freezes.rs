@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
+use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::freeze::{
     FREEZE_TYPE, FreezeSpec, LIFTS_MAX, UNFREEZE_TYPE, Unfreeze, UnfreezeCertificate, UnfreezeSpec,
@@ -45,7 +45,10 @@ fn cluster(n: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
     let boots = boots.collect();
     let nodes: Vec<_> = nodes.collect();
     let tolerance = Tolerance::default_for(nodes.len(), nodes.len());
-    (Roster { cluster, nodes, clients: vec![], tolerance, earlier: vec![], boot_cache: BootCertCache::default() }, boots)
+    (
+        Roster { cluster, nodes, clients: vec![], tolerance, earlier: vec![], boot_cache: BootCertCache::default() },
+        boots,
+    )
 }
 
 fn freeze(scope: Scope) -> Freeze {
@@ -172,7 +175,8 @@ fn unfreeze_names_must_be_a_sorted_bounded_non_empty_set() {
     let (first, second) = names.split_at(names.len() / 2);
     for order in [[first, second], [second, first], [first, first]] {
         let bytes = [head, order[0], order[1]].concat();
-        let verified = Unfreeze::verify(&SignedMessage::sign(UNFREEZE_TYPE, bytes.clone(), &boots[0].0, &boots[0].1), &roster);
+        let verified =
+            Unfreeze::verify(&SignedMessage::sign(UNFREEZE_TYPE, bytes.clone(), &boots[0].0, &boots[0].1), &roster);
         assert_eq!(verified.is_ok(), bytes == two);
     }
 }

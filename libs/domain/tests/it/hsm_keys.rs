@@ -1,6 +1,6 @@
 //! Records of keys in an HSM, and the majority that gives them their name.
 
-use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
+use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::intent::BadIntent;

@@ -10,9 +10,9 @@
 
 mod activation;
 mod boots;
+mod error_reference;
 mod freezes;
 mod hsm_keys;
-mod error_reference;
 mod passkeys;
 mod public_keys;
 mod wrap;

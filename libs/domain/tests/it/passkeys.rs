@@ -11,7 +11,8 @@ use tally_domain::{Digest, intent};
 const CONSOLES: [&str; 2] = ["https://example.org", "https://two.example.org"];
 
 fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
-    let consoles = ["node-1", "node-2"].into_iter().zip(CONSOLES).map(|(node, console)| (node.parse().unwrap(), console.into()));
+    let consoles =
+        ["node-1", "node-2"].into_iter().zip(CONSOLES).map(|(node, console)| (node.parse().unwrap(), console.into()));
     let party = Arc::new(RelyingParty { id: "example.org".into(), consoles: consoles.collect(), consoles_needed: 2 });
     Passkey { id: vec![1], key, synced, party }
 }
@@ -127,7 +128,10 @@ fn each_console_counts_once_and_every_flipped_signature_bit_is_rejected() {
         PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec()
     };
     let verify = |consoles| ApproverKey::Passkey(passkey.clone()).verify(&envelope, &at(consoles));
-    assert_eq!([verify(&CONSOLES), verify(&CONSOLES[..1]), verify(&[])], [Some(SignatureWeight::Full), Some(SignatureWeight::TooFewConsoles), None]);
+    assert_eq!(
+        [verify(&CONSOLES), verify(&CONSOLES[..1]), verify(&[])],
+        [Some(SignatureWeight::Full), Some(SignatureWeight::TooFewConsoles), None]
+    );
     assert_eq!(passkey.verify(&envelope, &at(&[CONSOLES[0]; 2])), Err(BadAssertion::Origin));
     let good = at(&CONSOLES[..1]);
     for bit in 0..good.len() * 8 {

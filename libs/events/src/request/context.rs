@@ -7,7 +7,7 @@ use crate::reader::{Log, parse_entry};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tally_audit::event::{Origin, EventBody};
+use tally_audit::event::{EventBody, Origin};
 use tally_domain::facts::Facts;
 use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::{Bundle, Payout, payouts, summary};
@@ -82,7 +82,12 @@ struct Received {
 }
 
 impl ContextCache {
-    pub(super) fn context(&mut self, log: &mut impl Log, at: EntryPosition, request: &Request) -> Result<Arc<RequestContext>, Refusal> {
+    pub(super) fn context(
+        &mut self,
+        log: &mut impl Log,
+        at: EntryPosition,
+        request: &Request,
+    ) -> Result<Arc<RequestContext>, Refusal> {
         if let Some(cached) = self.0.get(request) {
             return Ok(cached.clone());
         }
@@ -159,7 +164,9 @@ fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, R
     while let Some((index, bytes)) = entries.next() {
         let entry = parse_entry(bytes)?;
         let EventBody::IntentReceived { envelope, from, digest: logged_digest } = entry.body else { continue };
-        let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| logged_digest == digest) else { continue };
+        let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| logged_digest == digest) else {
+            continue;
+        };
         let bundle = match entries.next().map(|(_, bytes)| parse_entry(bytes)).transpose()?.map(|next| next.body) {
             Some(EventBody::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
             _ => None,

@@ -2,10 +2,10 @@
 
 use super::{Report, Table};
 
-const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:60rem;margin:2rem auto;padding:0 1rem}\
-    h1{font-size:1.4rem}h2{font-size:1.1rem;margin-top:2rem;break-after:avoid}table{border-collapse:collapse;width:100%}\
-    tr{break-inside:avoid}th,td{text-align:left;vertical-align:top;padding:.3rem .6rem .3rem 0;border-bottom:1px solid #8886}\
-    td{white-space:pre-wrap;overflow-wrap:anywhere;min-width:9rem}svg{width:10rem;height:.7rem;margin-right:.5rem;fill:#c2570c}";
+const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:60rem;margin:2rem auto;padding:0 \
+     1rem}h1{font-size:1.4rem}h2{font-size:1.1rem;margin-top:2rem;break-after:avoid}table{border-collapse:collapse;width:100%}tr{break-inside:avoid}th,td{text-align:left;vertical-align:top;padding:.3rem \
+     .6rem .3rem 0;border-bottom:1px solid \
+     #8886}td{white-space:pre-wrap;overflow-wrap:anywhere;min-width:9rem}svg{width:10rem;height:.7rem;margin-right:.5rem;fill:#c2570c}";
 
 impl Report {
     /// The whole file.

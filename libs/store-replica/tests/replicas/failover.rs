@@ -22,7 +22,10 @@ fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {
     standby.promote();
 
     assert!(commit(&owner.replica().store, vec![log_entry(7)]).is_err());
-    assert!(matches!(expect_error(owner.check()), ReplicaError::LeaseLost(LeaseLoss::CommitsLost | LeaseLoss::Expired)));
+    assert!(matches!(
+        expect_error(owner.check()),
+        ReplicaError::LeaseLost(LeaseLoss::CommitsLost | LeaseLoss::Expired)
+    ));
     drop(owner);
     standby.sql(
         DB,

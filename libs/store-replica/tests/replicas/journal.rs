@@ -4,7 +4,7 @@ use crate::*;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tally_replica::testing::Relay;
 use tally_replica::{LeaseLoss, move_out};
-use tally_store::replica::{Entry, Journal, Position, SCHEMA, ReplicationStatus, Term};
+use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, SCHEMA, Term};
 
 #[test]
 fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {
@@ -92,8 +92,12 @@ fn tampering_by_the_database_administrator_is_rejected() {
     ] {
         server.sql(DB, change);
         let b = Machine::new("b", &[server.port]);
-        assert!(matches!(expect_error(follow(&b.open())), ReplicaError::Damaged { what: missing } if missing == expected), "{change}");
-        let undo = "TRUNCATE tally_journal, tally_piece; INSERT INTO tally_journal TABLE journal; INSERT INTO tally_piece TABLE piece";
+        assert!(
+            matches!(expect_error(follow(&b.open())), ReplicaError::Damaged { what: missing } if missing == expected),
+            "{change}"
+        );
+        let undo = "TRUNCATE tally_journal, tally_piece; INSERT INTO tally_journal TABLE journal; INSERT INTO \
+             tally_piece TABLE piece";
         server.sql(DB, undo);
     }
     let b = Machine::new("b", &[server.port]);
@@ -159,12 +163,19 @@ fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
 
     commit(&open_standalone(&b).unwrap(), vec![log_entry(4)]).unwrap();
     assert!(move_in(&b.open(), |_| Err::<(), _>(ReplicaError::OtherKey)).is_err());
-    assert_eq!(open_standalone(&b).unwrap().replication_status(), Ok(ReplicationStatus::Standalone), "a move that fails verification is undone");
+    assert_eq!(
+        open_standalone(&b).unwrap().replication_status(),
+        Ok(ReplicationStatus::Standalone),
+        "a move that fails verification is undone"
+    );
     assert!(matches!(expect_error(follow(&a.open())), ReplicaError::Moving { .. }));
     assert_eq!(move_in(&b.open(), size).unwrap().checked, 5);
     assert_log_entries(a.become_owner().replica(), 5);
 
     let c = Machine::new("c", &[server.port]);
     commit(&open_standalone(&c).unwrap(), vec![log_entry(0)]).unwrap();
-    assert!(matches!(expect_error(follow(&c.open())), ReplicaError::StandaloneStore), "another store is not overwritten");
+    assert!(
+        matches!(expect_error(follow(&c.open())), ReplicaError::StandaloneStore),
+        "another store is not overwritten"
+    );
 }

@@ -8,11 +8,11 @@ mod server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
-use tally_domain::ports::store::{WriteBatch, Store as _, StoreError};
+use tally_domain::ports::store::{Store as _, StoreError, WriteBatch};
 use tally_replica::testing::free_port;
 use tally_replica::testing::{Postgres, url};
 use tally_replica::{Database, Durability, Follower, FollowerState, JournalKey, Ownership, Replica, ReplicaError};
-use tally_replica::{SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, PollOutcome, move_in};
+use tally_replica::{PollOutcome, SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, move_in};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
@@ -104,7 +104,9 @@ fn log_entry(n: u64) -> Vec<u8> {
 
 fn commit(store: &SqliteStore, entries: Vec<Vec<u8>>) -> Result<u64, StoreError> {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(store.commit(WriteBatch { writes: Vec::new(), log_entries: entries })).map(|committed| committed.first_entry)
+    runtime
+        .block_on(store.commit(WriteBatch { writes: Vec::new(), log_entries: entries }))
+        .map(|committed| committed.first_entry)
 }
 
 fn append(owner: &Ownership, entries: std::ops::Range<u64>) {

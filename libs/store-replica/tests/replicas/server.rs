@@ -13,7 +13,9 @@ fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {
     let a = Machine::first(&[server.port]);
     let owner = a.become_owner();
     append(&owner, 0..1);
-    eventually("a status", || Some(owner.status()).filter(|status| status.head == 1 && status.durability_risk.is_none()));
+    eventually("a status", || {
+        Some(owner.status()).filter(|status| status.head == 1 && status.durability_risk.is_none())
+    });
     let local = DurabilityRisk::Commit { actual: SynchronousCommit::Local, required: SynchronousCommit::On };
     for (setting, value, expected) in [
         ("fsync", "off", DurabilityRisk::Off("fsync")),

@@ -125,7 +125,8 @@ fn page(c: &Connection, domain: i64, page: i64) -> Result<PageImage, StoreError>
     let cards = all(c, sql, [domain, page], |row| card(c, domain, row))?;
     let sql = "SELECT b.name, drawn FROM backup_row r INDEXED BY backup_row_by_page CROSS JOIN token_bucket b
                WHERE r.domain = ?1 AND r.page = ?2 AND r.kind = 2 AND b.domain = ?1 AND b.name = r.name";
-    let buckets = all(c, sql, [domain, page], |row| Ok(BucketImage { name: column(row, 0)?, generated: column(row, 1)? }))?;
+    let buckets =
+        all(c, sql, [domain, page], |row| Ok(BucketImage { name: column(row, 0)?, generated: column(row, 1)? }))?;
     let sql = "SELECT import, source, lines, rejected, updated_at
                FROM backup_row r INDEXED BY backup_row_by_page CROSS JOIN token_import i
                WHERE r.domain = ?1 AND r.page = ?2 AND r.kind = 3 AND i.domain = ?1 AND i.import = unhex(r.name)";

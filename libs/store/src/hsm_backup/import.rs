@@ -16,7 +16,8 @@ pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> 
                                             updated_at, wraps)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8, ?9)";
         let kek = record.name.as_str();
-        let row = params![kek, v.number, v.object, v.check_value, transfer, v.state, v.destroy_at, v.created_at, v.wraps];
+        let row =
+            params![kek, v.number, v.object, v.check_value, transfer, v.state, v.destroy_at, v.created_at, v.wraps];
         run(c, sql, row)?;
     }
     image.domain.as_ref().map_or(Ok(()), |image| domain(c, &record, image))
@@ -43,7 +44,8 @@ fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<
         let sql = "INSERT INTO data_key (domain, number, state, kek, kek_version, wrapped, sealed, made_at, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7 + iif(?3 = 2, ?8, 0), ?9, ?9)";
         let (kek, lost) = (key.kek_version.map(|_| name), SEALS_LOST_MAX.cast_signed());
-        let row = params![id, key.number, key.state, kek, key.kek_version, key.wrapped, key.spent, lost, key.created_at];
+        let row =
+            params![id, key.number, key.state, kek, key.kek_version, key.wrapped, key.spent, lost, key.created_at];
         run(c, sql, row)?;
     }
     for r in &image.rotations {
@@ -105,7 +107,11 @@ fn card(c: &Connection, domain: i64, per_subject: bool, card: &CardImage) -> Res
     for fingerprint in &card.fingerprints {
         let sql = "INSERT INTO fingerprint (domain, token, index_key, fingerprint, scope, draw)
                    SELECT ?1, ?2, ?3, ?4, ?5, ?6 FROM index_key WHERE domain = ?1 AND number = ?3 AND state <> 4";
-        run(c, sql, params![domain, card.token, fingerprint.index_key, fingerprint.fingerprint, scope, fingerprint.sequence])?;
+        run(
+            c,
+            sql,
+            params![domain, card.token, fingerprint.index_key, fingerprint.fingerprint, scope, fingerprint.sequence],
+        )?;
     }
     Ok(())
 }

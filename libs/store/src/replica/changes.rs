@@ -65,7 +65,11 @@ impl Value {
         let value = match &value {
             ToSqlOutput::Borrowed(value) => *value,
             ToSqlOutput::Owned(value) => value.into(),
-            _ => return Err(StoreError::Unavailable { detail: "the journal does not support the type of an SQL value".into() }),
+            _ => {
+                return Err(StoreError::Unavailable {
+                    detail: "the journal does not support the type of an SQL value".into(),
+                });
+            }
         };
         let kind = match value {
             ValueRef::Null => None,
@@ -151,7 +155,9 @@ impl Changes {
             let sql = sql.ok_or_else(|| damaged("an entry of the journal lacks a statement"))?;
             let changed = c.prepare_cached(sql).and_then(|mut ready| ready.execute(params_from_iter(&run.values)));
             if changed.map_err(sqlite_error)? as u64 != run.changed {
-                return Err(damaged(format!("this copy differs from the owner's: `{sql}` changed a different number of rows")));
+                return Err(damaged(format!(
+                    "this copy differs from the owner's: `{sql}` changed a different number of rows"
+                )));
             }
         }
         Ok(())

@@ -2,11 +2,11 @@
 
 use super::{Position, ReplicationStatus, Term};
 use crate::read::{log_size, number};
-use crate::sql::{column, damaged, sqlite_error, first, run};
+use crate::sql::{column, damaged, first, run, sqlite_error};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::hsm_backup::BackupWrite;
 use tally_domain::ports::store::tokens::VaultWrite;
-use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, WriteBatch, StoreError, Write};
+use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, StoreError, Write, WriteBatch};
 
 /// The two bookkeeping tables. They differ between a store and its copies while it is moved to another backend.
 pub const TABLES: [&str; 2] = ["replica", "term"];
@@ -101,7 +101,9 @@ fn is_routine(write: &Write) -> bool {
                     | VaultWrite::Use { .. }
                     | VaultWrite::Suspend { .. }
                     | VaultWrite::Shred { .. }
-                    | VaultWrite::Backup(BackupWrite::Saved { .. } | BackupWrite::Generation(_) | BackupWrite::Maintain(_))
+                    | VaultWrite::Backup(
+                        BackupWrite::Saved { .. } | BackupWrite::Generation(_) | BackupWrite::Maintain(_)
+                    )
             )
     )
 }

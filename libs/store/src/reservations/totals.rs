@@ -1,13 +1,13 @@
 //! The total units reserved in a limit bucket, counting each claimant's largest reservation. The sum is maintained
 //! incrementally, so that no write needs to read the whole bucket.
 
-use super::{counts_from, of_claimant, group_ranges, all_ranges as pieces};
+use super::{all_ranges as pieces, counts_from, group_ranges, of_claimant};
 use crate::sql::{all, column};
 use rusqlite::{Connection, Params, params};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::reservation::{Claimant, Units, VotedReservation, horizon_ms, largest_reservation};
 use tally_domain::ports::store::StoreError;
-use tally_domain::{Digest, BucketReservation, BucketId, UnixMillis};
+use tally_domain::reservation::{Claimant, Units, VotedReservation, horizon_ms, largest_reservation};
+use tally_domain::{BucketId, BucketReservation, Digest, UnixMillis};
 
 /// Computes the sum with one scan of the whole bucket.
 pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError> {
@@ -41,7 +41,12 @@ pub fn of_others(
 }
 
 /// Returns the sum without the reservations that were last issued before `pruned_before`.
-pub fn without_pruned(c: &Connection, bucket: &BucketId, pruned_before: UnixMillis, all: Units) -> Result<Units, StoreError> {
+pub fn without_pruned(
+    c: &Connection,
+    bucket: &BucketId,
+    pruned_before: UnixMillis,
+    all: Units,
+) -> Result<Units, StoreError> {
     let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
     let old = requests(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
     count_only(c, bucket, old, |voted| voted.last >= pruned_before, all)
@@ -57,7 +62,9 @@ fn count_only(
 ) -> Result<Units, StoreError> {
     for request in requests {
         let reservations = of_claimant(c, bucket, &request)?;
-        sum = sum.minus(largest_reservation(&reservations)).plus(largest_reservation(reservations.iter().filter(|voted| counts(voted))));
+        sum = sum
+            .minus(largest_reservation(&reservations))
+            .plus(largest_reservation(reservations.iter().filter(|voted| counts(voted))));
     }
     Ok(sum)
 }

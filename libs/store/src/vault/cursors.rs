@@ -18,7 +18,9 @@ pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
                        WHERE domain = ?1 AND what = ?2";
             run(c, sql, params![id, kind_number(*kind), after.as_str(), tokens, at.0.cast_signed()]).map(|_| ())
         }
-        CursorWrite::SetRotation { domain, kind, state, at } => set_state(c, live_domain(c, domain)?.id, *kind, *state, *at),
+        CursorWrite::SetRotation { domain, kind, state, at } => {
+            set_state(c, live_domain(c, domain)?.id, *kind, *state, *at)
+        }
         CursorWrite::Imported(row) => put_import(c, row),
     }
 }
@@ -59,7 +61,13 @@ pub fn state_of(number: u8) -> Result<RotationState, StoreError> {
     }
 }
 
-fn set_state(c: &Connection, domain: i64, kind: RotationKind, to: RotationState, at: UnixMillis) -> Result<(), StoreError> {
+fn set_state(
+    c: &Connection,
+    domain: i64,
+    kind: RotationKind,
+    to: RotationState,
+    at: UnixMillis,
+) -> Result<(), StoreError> {
     rules::check_rotation_transition(state(c, domain, kind)?, to)?;
     let to = match to {
         RotationState::Running => 1,

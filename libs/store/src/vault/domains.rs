@@ -1,6 +1,6 @@
 //! Making, suspending and deleting domains.
 
-use super::{live_domain, find, in_state};
+use super::{find, in_state, live_domain};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;
@@ -58,7 +58,8 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
     super::keks::queue_all_for_destruction(c, found.id, at)?;
     for sql in [
         "UPDATE token_domain SET state = 3, updated_at = ?2 WHERE id = ?1",
-        "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?2 WHERE domain = ?1",
+        "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?2 WHERE domain \
+         = ?1",
         "UPDATE index_key SET state = 4, updated_at = ?2 WHERE domain = ?1",
         "UPDATE domain_kek SET state = 4, updated_at = ?2 WHERE domain = ?1",
     ] {

@@ -8,7 +8,7 @@ use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
 use tally_domain::ports::store::tokens::{NewToken, TokenConflict, VaultConflict};
-use tally_domain::token::{Fingerprint, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Subject, UnixMillis};
 
 /// The domain state that new card tokens are checked against.
@@ -54,7 +54,10 @@ fn put_one(
     }
     let subject = subject_id(c, context.domain.id, new.subject.as_ref().map(Subject::as_str))?;
     let scope = if context.domain.reuse == Reuse::PerSubject { subject.unwrap_or(0) } else { 0 };
-    let draw = match (context.domain.reuse, new.fingerprints.iter().find(|(key, _)| context.index_keys.first() == Some(key))) {
+    let draw = match (
+        context.domain.reuse,
+        new.fingerprints.iter().find(|(key, _)| context.index_keys.first() == Some(key)),
+    ) {
         (_, None) => return Ok(Err(TokenConflict::Keys)),
         (Reuse::Random, Some(fingerprint)) => next_draw(c, context.domain.id, *fingerprint)?,
         (Reuse::PerDomain | Reuse::PerSubject, Some(fingerprint)) => {
@@ -105,7 +108,11 @@ fn existing_token(
     }
 }
 
-fn next_draw(c: &Connection, domain: i64, (key, fingerprint): (IndexKeyNumber, Fingerprint)) -> Result<i64, StoreError> {
+fn next_draw(
+    c: &Connection,
+    domain: i64,
+    (key, fingerprint): (IndexKeyNumber, Fingerprint),
+) -> Result<i64, StoreError> {
     let sql =
         "SELECT MAX(draw) FROM fingerprint WHERE domain = ?1 AND index_key = ?2 AND fingerprint = ?3 AND scope = 0";
     let last = first(c, sql, params![domain, key.0, fingerprint.0], |row| column::<Option<i64>>(row, 0))?;

@@ -7,7 +7,7 @@ use rusqlite::{Connection, params};
 use tally_domain::ports::hsm::{IndexKeyId, KekId};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault as rules;
-use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, KeyToDestroy, KekKind, VaultConflict};
+use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, KekKind, KeyToDestroy, VaultConflict};
 use tally_domain::token::{IndexKeyNumber, TokenDomain, VersionState};
 use tally_domain::{KekNumber, UnixMillis};
 
@@ -50,7 +50,12 @@ pub fn retire(c: &Connection, domain: i64, number: KekNumber, at: UnixMillis) ->
     if run(c, sql, row)? == 1 { Ok(()) } else { Err(VaultConflict::Key.into()) }
 }
 
-pub fn queue_index_key_destruction(c: &Connection, domain: i64, number: IndexKeyNumber, at: UnixMillis) -> Result<(), StoreError> {
+pub fn queue_index_key_destruction(
+    c: &Connection,
+    domain: i64,
+    number: IndexKeyNumber,
+    at: UnixMillis,
+) -> Result<(), StoreError> {
     let sql = "INSERT OR IGNORE INTO doomed_key (object, kind, since)
                SELECT object, 3, ?3 FROM index_key WHERE domain = ?1 AND number = ?2";
     run(c, sql, params![domain, number.0, at.0.cast_signed()]).map(|_| ())

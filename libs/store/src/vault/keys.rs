@@ -1,19 +1,21 @@
 //! A token domain's keys: adding versions, moving rows to them, and retiring old ones.
 
-use super::{live_domain, cursors};
+use super::{cursors, live_domain};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
 use tally_domain::ports::store::tokens::{KeyWrite, ResealedCard, RotationKind, VaultConflict, WrappedKey};
-use tally_domain::token::{DataKeyNumber, Fingerprint, IndexKeyNumber, CardToken};
+use tally_domain::token::{CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber};
 
 pub fn apply(c: &Connection, write: &KeyWrite) -> Result<(), StoreError> {
     match write {
         KeyWrite::AddKek { domain, kek, at } => super::keks::add(c, live_domain(c, domain)?.id, *kek, *at),
         KeyWrite::RetireKek { domain, number, at } => super::keks::retire(c, live_domain(c, domain)?.id, *number, *at),
-        KeyWrite::AddDataKey { domain, key, shred, at } => add_data_key(c, live_domain(c, domain)?.id, key, *shred, *at),
+        KeyWrite::AddDataKey { domain, key, shred, at } => {
+            add_data_key(c, live_domain(c, domain)?.id, key, *shred, *at)
+        }
         KeyWrite::Rewrap { domain, number, from, to } => rewrap(c, live_domain(c, domain)?.id, *number, from, to),
         KeyWrite::Reseal { domain, rows } => reseal(c, live_domain(c, domain)?.id, rows),
         KeyWrite::RetireDataKey { domain, number, at } => retire_data_key(c, live_domain(c, domain)?.id, *number, *at),

@@ -6,11 +6,12 @@ use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::tokens::{
-    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, RotationKind, RotationRow, SealedCard, TokenRow, WrappedKey,
+    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, RotationKind, RotationRow, SealedCard, TokenRow,
+    WrappedKey,
 };
 use tally_domain::token::{
-    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, StoredState, CardToken, TokenDomain,
-    VersionState,
+    Bin, Brand, CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, StoredState,
+    TokenDomain, VersionState,
 };
 use tally_domain::{KekNumber, RequestId, Subject, UnixMillis};
 

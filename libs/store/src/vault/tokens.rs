@@ -8,7 +8,7 @@ use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, TokenState};
 use tally_domain::ports::store::tokens::{TokenConflict, VaultConflict};
-use tally_domain::token::{StoredState, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, StoredState, TokenDomain};
 
 pub fn spend(c: &Connection, domain: &TokenDomain, token: &CardToken, at: UnixMillis) -> Result<(), StoreError> {
     let id = active_domain(c, domain)?.id;

@@ -3,13 +3,13 @@
 mod approvals;
 mod bundles;
 mod checks;
-mod reservations;
 mod epochs;
 mod freezes;
-mod state_sync;
 mod keks;
-mod retirements;
 mod random_batches;
+mod reservations;
+mod retirements;
+mod state_sync;
 mod writes;
 
 use crate::helpers::replay::{self, ReplayedDir};

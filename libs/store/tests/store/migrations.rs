@@ -4,9 +4,9 @@ use crate::helpers::*;
 use rusqlite::{Connection, params};
 use tally_domain::Incarnation;
 use tally_domain::approval::Verdict;
-use tally_domain::reservation::Claimant;
 use tally_domain::ports::store::{Approvals as _, AttemptState, Conflict, Store as _, Write};
-use tally_domain::{Digest, Interval, BucketId, UnixMillis};
+use tally_domain::reservation::Claimant;
+use tally_domain::{BucketId, Digest, Interval, UnixMillis};
 use tally_store::SqliteStore;
 
 /// The migrations that make up schema 12.
@@ -63,14 +63,15 @@ fn migrated_reservations_conflict_with_all_requests_and_their_ids_stay_bound() {
     let memory = s.bucket(&BucketId(Digest([0; 32]))).unwrap();
     let same = Claimant::of_intent(&tenant(), request(1), &Digest([0; 32]));
     let at = UnixMillis(1_000_000);
-    assert_eq!((memory.len(), memory.reserved_by_others(&same, at, 60_000)), (3, 8), "each request counts with its largest reservation");
+    assert_eq!(
+        (memory.len(), memory.reserved_by_others(&same, at, 60_000)),
+        (3, 8),
+        "each request counts with its largest reservation"
+    );
     assert_eq!(memory.conflicts(Interval::new(0, 10).unwrap(), &same, at, 60_000).count(), 3);
     for n in [1, 2] {
         assert_commits(&s, Write::FreeId { tenant: tenant(), request: request(n) });
-        assert!(
-            s.request(&tenant(), &request(n)).unwrap().is_some(),
-            "a migrated request may have been voted for"
-        );
+        assert!(s.request(&tenant(), &request(n)).unwrap().is_some(), "a migrated request may have been voted for");
         assert_commits(&s, refuse(n, "VALIDITY_TOO_LONG"));
         assert_conflicts(&s, Write::ReserveId(id_reservation(n, b"shorter")), Conflict::RequestDigest);
     }
@@ -108,7 +109,8 @@ fn votes_and_signed_messages_survive_migration() {
     let (voted, abandoned) = (AttemptState::Voted(vec![8]), AttemptState::Abandoned(vec![10]));
     assert_eq!(attempts(2), [(1, Some(vec![9]), voted), (2, None, abandoned)]);
     let verdicts = s.approvals(&tenant(), &request(1)).unwrap();
-    let verdicts: Vec<_> = verdicts.iter().map(|a| (a.approver.as_str(), a.verdict, a.envelope.as_slice(), a.at.0)).collect();
+    let verdicts: Vec<_> =
+        verdicts.iter().map(|a| (a.approver.as_str(), a.verdict, a.envelope.as_slice(), a.at.0)).collect();
     assert_eq!(verdicts, [("alice", Verdict::Reject, &[12_u8][..], 7), ("bob", Verdict::Approve, &[11], 5)]);
     assert_eq!(s.cancellation(&tenant(), &request(2)).unwrap().map(|c| (c.envelope, c.at.0)), Some((vec![13], 9)));
     // Peer log heads and fences are preserved, and a frontier is available right after the migration.
@@ -121,7 +123,8 @@ fn votes_and_signed_messages_survive_migration() {
     let file = Connection::open(&path).unwrap();
     for twice in [
         "INSERT INTO attempt (tenant, request, attempt, abandoned) VALUES ('acme', ?1, 2, x'00')",
-        "INSERT INTO approval (tenant, request, person, verdict, envelope, updated_at) VALUES ('acme', ?1, 'bob', 1, x'', 1)",
+        "INSERT INTO approval (tenant, request, person, verdict, envelope, updated_at) VALUES ('acme', ?1, 'bob', 1, \
+         x'', 1)",
         "INSERT INTO cancellation (tenant, request, envelope, updated_at) VALUES ('acme', ?1, x'', 1)",
     ] {
         let id = request(if twice.contains("cancellation") { 2 } else { 1 }).0;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use tally_domain::ports::Pending;
-use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, WriteBatch, Store, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, Store, StoreError, Write, WriteBatch};
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 struct Unpark(Thread);

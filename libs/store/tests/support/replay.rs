@@ -67,7 +67,10 @@ impl ReplayedDir {
         written.backup("main", self.path().join("copy.db"), None::<fn(_)>).unwrap();
         let owner = self.replica("copy.db");
         assert_eq!(follower.table_digests().unwrap(), owner.table_digests().unwrap());
-        assert_eq!((follower.replication_status(), follower.revision()), (owner.replication_status(), owner.revision()));
+        assert_eq!(
+            (follower.replication_status(), follower.revision()),
+            (owner.replication_status(), owner.revision())
+        );
     }
 }
 

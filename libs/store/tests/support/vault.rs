@@ -9,8 +9,10 @@ use tally_domain::ports::store::tokens::{
     CardFacts, CursorWrite, DomainKek, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, Vault as _,
     VaultConflict, VaultWrite, WrappedKey,
 };
-use tally_domain::ports::store::{Committed, WriteBatch, Store as _, StoreError, Write};
-use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain};
+use tally_domain::ports::store::{Committed, Store as _, StoreError, Write, WriteBatch};
+use tally_domain::token::{
+    Bin, Brand, CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
+};
 use tally_domain::{DomainName, KekNumber, KeyName, NodeName, Subject, Tenant, UnixMillis};
 use tally_store::SqliteStore;
 

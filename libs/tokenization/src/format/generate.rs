@@ -47,7 +47,12 @@ impl Format {
     ///
     /// # Errors
     /// [`GenerateError`].
-    pub fn draw<R: CryptoRng + ?Sized>(self, domain: &TokenDomain, pan: &Pan, rng: &mut R) -> Result<CardToken, GenerateError> {
+    pub fn draw<R: CryptoRng + ?Sized>(
+        self,
+        domain: &TokenDomain,
+        pan: &Pan,
+        rng: &mut R,
+    ) -> Result<CardToken, GenerateError> {
         self.fits(pan.digits())?;
         for _ in 0..DRAWS_MAX {
             let text = self.draw_once(domain, pan, rng);

@@ -2,7 +2,7 @@
 
 use crate::helpers::{acme, domain, pan};
 use std::collections::BTreeSet;
-use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
+use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
 
 fn token(text: &str) -> CardToken {

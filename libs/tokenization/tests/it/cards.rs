@@ -6,8 +6,8 @@ use tally_domain::token::Brand;
 use tally_tokenization::Pan;
 use tally_tokenization::pan::{BadPan, Form, RevealedPan};
 
-/// Test numbers as published (read 2026-11-21): Stripe, Braintree (with its UnionPay page), Cybersource, Mastercard Gateway,
-/// Cashfree and PayU (RuPay), T-Bank, Payture and Tochka (Mir). The brand is what the publisher calls it.
+/// Test numbers as published (read 2026-11-21): Stripe, Braintree (with its UnionPay page), Cybersource, Mastercard
+/// Gateway, Cashfree and PayU (RuPay), T-Bank, Payture and Tochka (Mir). The brand is what the publisher calls it.
 const PUBLISHED: &[(Brand, &[&str])] = &[
     (Brand::Visa, &["4111111111111111", "4242424242424242", "4012888888881881", "4222222222222", "4000056655665556"]),
     (Brand::Visa, &["4005519200000004", "4009348888881881", "4217651111111119", "4508750015741019", "4007000000027"]),

@@ -3,7 +3,7 @@
 use tally_domain::UnixMillis;
 use tally_domain::token::{DataKeyNumber, StoredState, VersionState};
 use tally_tokenization::keys::{DataKeyVersion, Dependents, KeyRefusal, SEALS_MAX};
-use tally_tokenization::lifecycle::{TokenLifecycle, NotUsable, StoredLifecycle};
+use tally_tokenization::lifecycle::{NotUsable, StoredLifecycle, TokenLifecycle};
 
 const NOW: UnixMillis = UnixMillis(1_000);
 
@@ -25,7 +25,10 @@ fn token_status_derives_from_stored_state_and_current_time() {
     assert_eq!(suspended(None, None).usable(), Err(NotUsable::Suspended));
     assert_eq!(suspended(Some(1), None).usable(), Err(NotUsable::Expired));
     assert_eq!(suspended(None, Some(0)).usable(), Err(NotUsable::UsedUp));
-    assert_eq!(TokenLifecycle::at(stored(StoredState::Shredded, Some(1), Some(0)), NOW).usable(), Err(NotUsable::Shredded));
+    assert_eq!(
+        TokenLifecycle::at(stored(StoredState::Shredded, Some(1), Some(0)), NOW).usable(),
+        Err(NotUsable::Shredded)
+    );
 }
 
 #[test]

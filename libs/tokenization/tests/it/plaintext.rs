@@ -2,14 +2,14 @@
 
 use crate::helpers::{acme, pan, rng};
 use std::collections::BTreeSet;
-use tally_domain::token::{Reuse, CardToken};
+use tally_domain::token::{CardToken, Reuse};
 use tally_domain::wrap::{WrapCall, WrapSpec};
 use tally_domain::{
     Action, ClientId, ClusterId, ContentKind, DerivationPath, Digest, DomainName, EncryptionContext, Intent, KeyName,
     NodeName, Purpose, RequestId, Tenant, UnixMillis,
 };
 use tally_tokenization::pan::Form;
-use tally_tokenization::plaintext::{field_with_pan, contains_pan, redact_possible_pans};
+use tally_tokenization::plaintext::{contains_pan, field_with_pan, redact_possible_pans};
 use tally_tokenization::spec::Reversibility;
 use tally_tokenization::{Call, DomainSpec, Format, TokenCall};
 

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use tally_domain::intent::BadIntent;
 use tally_domain::token::{Brand, Reuse};
 use tally_domain::{NodeName, UnixMillis};
-use tally_tokenization::spec::{BadSpec, Reversibility, LIFETIME_MAX_S, LIFETIME_MIN_S, Mode, USES_MAX};
+use tally_tokenization::spec::{BadSpec, LIFETIME_MAX_S, LIFETIME_MIN_S, Mode, Reversibility, USES_MAX};
 use tally_tokenization::{DomainSpec, Format};
 
 fn spec() -> DomainSpec {
@@ -126,7 +126,8 @@ fn validated_domain_describes_its_tokens() {
     assert!(checked.accepts(Brand::Visa) && !checked.accepts(Brand::Amex) && !checked.accepts(Brand::Unknown));
     assert_eq!(checked.expiry(UnixMillis(5)), Some(UnixMillis(86_400_005)));
     assert_eq!(checked.uses(), Some(3));
-    let open = DomainSpec { brands: [].into(), life_s: None, keeping: Reversibility::OneWay, ..spec() }.check().unwrap();
+    let open =
+        DomainSpec { brands: [].into(), life_s: None, keeping: Reversibility::OneWay, ..spec() }.check().unwrap();
     assert!(open.accepts(Brand::Unknown));
     assert_eq!((open.expiry(UnixMillis(5)), open.uses()), (None, None));
     assert_eq!(open.spec().format, Format::Opaque);

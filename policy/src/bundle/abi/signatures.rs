@@ -1,4 +1,5 @@
-//! ABIs as people write them for ethers and viem: a list of texts such as `function transfer(address to, uint256 amount)`.
+//! ABIs as people write them for ethers and viem: a list of texts such as `function transfer(address to, uint256
+//! amount)`.
 //!
 //! alloy's own parser does not support the names of tuple members, which rules need in order to refer to an argument.
 
@@ -108,9 +109,10 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
             let (kind, names) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
             let kind = canonical_type(kind);
             // Selectors are computed from ABI types, so user-defined types cannot be used.
-            DynSolType::parse(&kind).map_err(
-                |_| "an argument has a user-defined type: write a struct as `tuple(...)`, a contract as `address`, an enum as `uint8`",
-            )?;
+            DynSolType::parse(&kind).map_err(|_| {
+                "an argument has a user-defined type: write a struct as `tuple(...)`, a contract as `address`, \
+                     an enum as `uint8`"
+            })?;
             (kind, Vec::new(), names)
         }
     };

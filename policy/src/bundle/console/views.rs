@@ -7,7 +7,7 @@ use crate::bundle::Bundle;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;
 use std::fmt;
-use tally_domain::{ClientId, KeyName, ApproverName, Tenant};
+use tally_domain::{ApproverName, ClientId, KeyName, Tenant};
 use toml::Spanned;
 
 /// Stands for all tenants.
@@ -65,7 +65,9 @@ impl View {
         let group = row.group.get_ref().clone();
         if groups.group(&group).is_none() {
             let entry = "approver groups are defined in groups.toml";
-            return Err(source.error(&row.group, Problem::UnknownName { what: "approver group", name: group, known: entry }));
+            return Err(
+                source.error(&row.group, Problem::UnknownName { what: "approver group", name: group, known: entry })
+            );
         }
         if row.tenants.is_empty() && (row.keys.is_some() || row.screens.is_empty()) {
             let message = "a view needs `tenants`, such as [\"acme\"] or [\"*\"], unless it has only `screens`".into();

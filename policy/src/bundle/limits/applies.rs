@@ -14,7 +14,8 @@ const CARD_ACTIONS: [&str; 3] = ["tokenize", "reveal", "search_token"];
 pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) -> Option<&'static str> {
     let action = scope.action.as_deref();
     let is_card_action = action.is_some_and(|action| CARD_ACTIONS.contains(&action));
-    let moves_no_value = scope.domain.is_some() || is_card_action || action.is_some_and(|action| NON_VALUE_ACTIONS.contains(&action));
+    let moves_no_value =
+        scope.domain.is_some() || is_card_action || action.is_some_and(|action| NON_VALUE_ACTIONS.contains(&action));
     let filters_on_value = scope.asset.is_some() || scope.to.is_some() || scope.list.is_some();
     if is_card_action && scope.key.is_some() {
         return Some("card actions use a token domain, not a key; set `domain` instead");
@@ -27,7 +28,8 @@ pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) ->
     }
     if filters_on_value && !can_match_on_chain(scope, definitions) && !can_match_bank_payment(scope, definitions) {
         return Some(
-            "its asset, payee and action do not go together; assets in assets.toml are paid to addresses (`sign` and others), and currencies to bank accounts (`sign_payment`)",
+            "its asset, payee and action do not go together; assets in assets.toml are paid to addresses (`sign` and \
+             others), and currencies to bank accounts (`sign_payment`)",
         );
     }
     let entries = scope.list.as_ref().and_then(|list| definitions.lists.get(list));

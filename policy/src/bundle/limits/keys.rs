@@ -1,14 +1,14 @@
 //! Finds limits on keys that the rules do not mention.
 
 use super::LimitsToml;
-use crate::bundle::warnings::Warnings;
 use crate::bundle::keys::KeyNames;
 use crate::bundle::parse::{self, Source};
+use crate::bundle::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use crate::rules::Rules;
 
-/// Warns of limits on a key that is probably mistyped, or that no permit lets anybody use. `names` are those of rules and
-/// limits.
+/// Warns of limits on a key that is probably mistyped, or that no permit lets anybody use. `names` are those of rules
+/// and limits.
 pub(in crate::bundle) fn check_keys(
     file: &str,
     text: &str,

@@ -40,9 +40,11 @@ impl Reader<'_> {
         if has_score != (provider.max_score.is_some() || row.score.is_some())
             || verdict.is_some() == provider.verdicts.is_empty()
         {
-            let want =
-                "give the `score` (up to `max_score`) and `verdict` that sources.toml defines for the provider; to test a missing attestation, omit the entry";
-            return Err(self.source.error(name, Problem::Value { what: "attestation", given: known.to_string(), want }));
+            let want = "give the `score` (up to `max_score`) and `verdict` that sources.toml defines for the \
+                 provider; to test a missing attestation, omit the entry";
+            return Err(self
+                .source
+                .error(name, Problem::Value { what: "attestation", given: known.to_string(), want }));
         }
         Ok(Attestation {
             source: known.clone(),

@@ -3,7 +3,8 @@
 use super::{Reader, TIME_FORM, parse_utc};
 use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Facts, AllowanceCap, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
+    Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts,
+    UndecodedCall,
 };
 use tally_domain::{Edition, Network};
 use toml::Spanned;
@@ -88,10 +89,11 @@ pub(super) struct CallToml {
 impl Reader<'_> {
     pub(super) fn call(&self, row: &CallToml) -> Result<OpaqueFacts, BundleError> {
         let contract = self.bundle.contracts.by_name(row.contract.get_ref());
-        let (chain, to, mut functions) =
-            contract.ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are defined in contracts.toml"))?;
+        let (chain, to, mut functions) = contract
+            .ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are defined in contracts.toml"))?;
         let function = functions.find(|function| function.unique_name == *row.function.get_ref()).ok_or_else(|| {
-            let hint = "the function must be in the contract's ABI, and be neither read-only nor part of a token standard such as ERC-20";
+            let hint = "the function must be in the contract's ABI, and be neither read-only nor part of a token \
+                 standard such as ERC-20";
             self.unknown(&row.function, "function", hint)
         })?;
         let input = function.encode(&row.args).ok_or_else(|| {

@@ -2,7 +2,7 @@
 
 use super::Reader;
 use crate::error::{BundleError, Problem};
-use tally_domain::facts::{AssetRef, DurableNonce, SelfPayment, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, DurableNonce, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
 use tally_domain::{DerivationPath, Network};
 use toml::Spanned;
 
@@ -47,7 +47,8 @@ impl Reader<'_> {
             Ok(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None })
         };
         let change = row.change.as_ref().map(|change| units(change, network.decimals())).transpose()?;
-        let change_output = change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
+        let change_output =
+            change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
         let terms = if network.main() == Network::Bitcoin {
             SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
         } else {

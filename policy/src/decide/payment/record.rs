@@ -65,7 +65,9 @@ impl<'a> Record<'a> {
             creditor: (literals.has(creditor.as_str()) || creditor == terms.debtor).then_some(creditor),
             lists: bundle.entities.ancestors(&entity).into_iter().flatten().collect(),
             bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(creditor_in_file, bank))),
-            amount: scaled(amount).zip(scaled(&payment.total)).map(|(own, total)| (literals.band(own), own.cmp(&total))),
+            amount: scaled(amount)
+                .zip(scaled(&payment.total))
+                .map(|(own, total)| (literals.band(own), own.cmp(&total))),
         }
     }
 

@@ -4,10 +4,10 @@ use super::bundle::{EVENING, Files, amount, bundle};
 use tally_domain::approval::{Approval, Verdict};
 use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
-use tally_domain::{ClientId, ClusterId, Digest, KeyName, ApproverName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, ClientId, ClusterId, Digest, KeyName, RequestId, Tenant, UnixMillis};
 use tally_policy::{
     ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, PolicyAction, SignedBundle, Validity,
-    decide_approved, approval_text,
+    approval_text, decide_approved,
 };
 
 pub const DAY_MS: u64 = 24 * 3_600_000;
@@ -126,7 +126,8 @@ impl ApprovalFixture {
     }
 
     pub fn decide_at(&self, verdicts: &[(&str, u8, Verdict)], now: UnixMillis) -> Decision {
-        let envelopes: Vec<_> = verdicts.iter().map(|(name, seed, v)| self.approval(name, *v).sign(&key(*seed))).collect();
+        let envelopes: Vec<_> =
+            verdicts.iter().map(|(name, seed, v)| self.approval(name, *v).sign(&key(*seed))).collect();
         let approvals = Approvals::collect(&self.bundle, &self.subject(), &envelopes, now);
         decide_approved(&self.bundle, &self.request(), &approvals, now)
     }

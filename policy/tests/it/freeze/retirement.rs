@@ -1,7 +1,7 @@
 //! Who may retire and destroy keys, and that older bundles neither gain that power nor stop loading.
 
 use crate::common::bundle::*;
-use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
+use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::{KeySpec, Purpose, Scheme, Threshold};
 use tally_policy::{Case, Decision, Files, PolicyAction};
 
@@ -33,11 +33,12 @@ fn retirement_and_destruction_need_an_explicit_rule_and_edition_2() {
 
 #[test]
 fn a_forbid_that_lists_all_other_actions_still_loads_and_denies() {
-    let others = "sign sign_allowance sign_typed_data sign_payment sign_opaque sign_raw create_key generate_data_key wrap \
-                  unwrap rewrap create_kek change_kek freeze unfreeze veto_policy";
+    let others = "sign sign_allowance sign_typed_data sign_payment sign_opaque sign_raw create_key generate_data_key \
+         wrap unwrap rewrap create_kek change_kek freeze unfreeze veto_policy";
     let others: Vec<_> = others.split(' ').map(|name| format!("Action::\"{name}\"")).collect();
     let forbid = format!(
-        "@id(\"long\") forbid (principal, action, resource is Key) unless {{ action in [{}] }} when {{ context.message.bytes > 9 }};",
+        "@id(\"long\") forbid (principal, action, resource is Key) unless {{ action in [{}] }} when {{ \
+         context.message.bytes > 9 }};",
         others.join(", ")
     );
     bundle(&example_with("policy.cedar", &forbid));

@@ -15,10 +15,7 @@ fn a_limit_that_never_applies_is_refused() {
         ("count = 1\ndomain = \"cards\"\nlist = \"vendors\"".to_owned(), "this action moves nothing"),
         ("count = 1\ndomain = \"cards\"\naction = \"sign\"".to_owned(), "this action is for keys"),
         ("count = 1\nkey = \"hot\"\naction = \"reveal\"".to_owned(), "card actions use a token domain"),
-        (
-            "max = \"5\"\naction = \"sign\"\nasset = \"EUR\"".to_owned(),
-            "assets in assets.toml are paid to addresses",
-        ),
+        ("max = \"5\"\naction = \"sign\"\nasset = \"EUR\"".to_owned(), "assets in assets.toml are paid to addresses"),
         ("max = \"5\"\naction = \"sign_payment\"\nasset = \"USDC\"".to_owned(), "do not go together"),
         (format!("max = \"5\"\nasset = \"USDC\"\n{iban}"), "do not go together"),
         (format!("count = 1\nlist = \"vendors\"\n{iban}"), "do not go together"),
@@ -55,7 +52,11 @@ fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
     };
     let e = load_error(&with_assets(&format!("{}{twice}", row("")))).to_string();
     assert!(e.contains("`USDC on eip155:5042` appears twice") && e.contains("`also_decimals`"), "{e}");
-    assert!(load_error(&with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\"")))).to_string().contains("with `also_decimals`"));
+    assert!(
+        load_error(&with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\""))))
+            .to_string()
+            .contains("with `also_decimals`")
+    );
 
     let files = with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\"\nalso_decimals = 6")));
     let on_arc = |asset: AssetRef, units: u128| {
@@ -72,7 +73,9 @@ fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
         assert!(summary(&bundle(&files), facts).contains("600 USDC"));
     }
     let over = OverLimit::Amount { limit: limit_id("day") };
-    for (asset, units) in [(AssetRef::Native, 1_000 * whole + 1), (AssetRef::Contract(ERC20_INTERFACE.into()), 1_000_000_001)] {
+    for (asset, units) in
+        [(AssetRef::Native, 1_000 * whole + 1), (AssetRef::Contract(ERC20_INTERFACE.into()), 1_000_000_001)]
+    {
         assert_eq!(charge(&files, &on_arc(asset, units)), Err(over.clone()));
     }
     // Rules see one asset and whole units.

@@ -1,8 +1,8 @@
 //! Lists and tables as people write and export them.
 
 use crate::common::bundle::*;
-use tally_domain::facts::{Allowance, AssetRef, Facts, AllowanceCap, TransactionFacts};
-use tally_policy::{Bundle, Direction, Problem, changes, summary, is_restrictive};
+use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Facts, TransactionFacts};
+use tally_policy::{Bundle, Direction, Problem, changes, is_restrictive, summary};
 
 const CHECKSUMMED: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const IBAN: &str = "DE89370400440532013000";
@@ -86,7 +86,9 @@ fn names_are_data_and_comments_are_not() {
     assert!(summary(&named, &approval).contains("calls Acme Paper, Ltd may move any amount"));
     // Edition 1 does not support payee names.
     assert!(
-        load_error(&example_with("lists/vendors.txt", &format!("{VENDOR} = Acme"))).to_string().contains("is not a valid address")
+        load_error(&example_with("lists/vendors.txt", &format!("{VENDOR} = Acme")))
+            .to_string()
+            .contains("is not a valid address")
     );
 }
 

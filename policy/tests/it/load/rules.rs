@@ -100,11 +100,11 @@ fn numbers_outside_of_a_fields_range_are_refused() {
 /// Otherwise a forbid could target transactions that cannot exist.
 #[test]
 fn a_method_belongs_to_one_action() {
-    let expected = "`approve` is not a valid transfer method: it grants an allowance, so use `context.allowance.method` with the action \
-                `sign_allowance`";
+    let expected = "`approve` is not a valid transfer method: it grants an allowance, so use \
+         `context.allowance.method` with the action `sign_allowance`";
     assert_refused("sign", "context.tx.method == \"approve\"", "\"approve\"", expected);
-    let expected =
-        "`transferFrom` is not a valid allowance method: it moves value, so use `context.tx.method` with the action `sign`";
+    let expected = "`transferFrom` is not a valid allowance method: it moves value, so use `context.tx.method` with \
+         the action `sign`";
     assert_refused("sign_allowance", "context.allowance.method == \"transferFrom\"", "\"transferFrom\"", expected);
     bundle(&edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
 }
@@ -139,7 +139,11 @@ fn unlikely_values_load_with_a_warning() {
             "3:35: `sepa` may be mistyped: ISO 20022 has no such service level",
         ),
         ("sign_payment", "context.payment.instrument == \"inst\"", "3:38: `inst` may be mistyped"),
-        ("sign_payment", "context.payment.bank == \"CHASUS33\"", "a payment file may identify bank `CHASUS33` differently"),
+        (
+            "sign_payment",
+            "context.payment.bank == \"CHASUS33\"",
+            "a payment file may identify bank `CHASUS33` differently",
+        ),
         (
             "sign_payment",
             "context.payment.creditor in List::\"vendors\"",

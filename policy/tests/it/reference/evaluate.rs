@@ -1,10 +1,10 @@
 //! The slow evaluator.
 
 use super::model::{
-    ADDRESSES, Action, Request, Asset, CLIENTS, Expr, GROUPS, Limit, Move, APPROVERS, Rule, Content, Principal, World,
+    ADDRESSES, APPROVERS, Action, Asset, CLIENTS, Content, Expr, GROUPS, Limit, Move, Principal, Request, Rule, World,
 };
 use std::collections::BTreeMap;
-use tally_domain::{LimitId, BucketId};
+use tally_domain::{BucketId, LimitId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {

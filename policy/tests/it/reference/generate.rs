@@ -1,7 +1,8 @@
 //! Generates random policies (`World`) and requests from a seed. Numbers cluster around the thresholds.
 
 use super::model::{
-    ADDRESSES, Action, Request, Asset, CLIENTS, Expr, GROUPS, KEYS, LISTS, Limit, Move, APPROVERS, Rule, Content, Principal, World,
+    ADDRESSES, APPROVERS, Action, Asset, CLIENTS, Content, Expr, GROUPS, KEYS, LISTS, Limit, Move, Principal, Request,
+    Rule, World,
 };
 
 /// SplitMix64 (Steele, Lea, Flood 2014).

@@ -1,6 +1,6 @@
 //! Indexes the gaps (free ranges) of a limit bucket by position and by size, and selects candidates for a search.
 
-use super::{merged, union, subtract};
+use super::{merged, subtract, union};
 use rand_core::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Interval;
@@ -54,8 +54,8 @@ impl Gaps {
         self.by_size.iter().rev().take(count).fold(0, |sum, (units, _)| sum.saturating_add(*units))
     }
 
-    /// Returns candidate gaps, treating `free` as free and `excluded` as reserved. The largest gaps outside `excluded` are
-    /// always included.
+    /// Returns candidate gaps, treating `free` as free and `excluded` as reserved. The largest gaps outside `excluded`
+    /// are always included.
     pub(super) fn candidates<R: Rng>(
         &self,
         free: &[Interval],

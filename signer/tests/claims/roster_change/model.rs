@@ -123,7 +123,8 @@ impl Model {
 
     /// Returns the reservations that a machine may vote for now.
     fn free(&self, state: &State, machine: usize) -> Set {
-        let free = (0..self.excludes.len()).filter(|reservation| state.machines[machine].bound & self.excludes[*reservation] == 0);
+        let free = (0..self.excludes.len())
+            .filter(|reservation| state.machines[machine].bound & self.excludes[*reservation] == 0);
         if self.has_synced(state, machine) { free.map(|reservation| 1 << reservation).sum() } else { 0 }
     }
 
@@ -137,7 +138,9 @@ impl Model {
         for j in self.joiners.iter().filter(|j| has(j.sync_sources.of, machine) && !has(me.synced_to, j.machine)) {
             let may_serve = (me.bundle >= j.bundle || self.sync_early) && self.has_synced(&state, machine);
             if may_serve && !self.has_synced(&state, j.machine) {
-                let synced_to = state.with(j.machine, |new| (new.sources_synced, new.bound) = (new.sources_synced + 1, new.bound | me.bound));
+                let synced_to = state.with(j.machine, |new| {
+                    (new.sources_synced, new.bound) = (new.sources_synced + 1, new.bound | me.bound)
+                });
                 moves.push((Move::Tells(j.machine), synced_to.with(machine, |me| me.synced_to |= 1 << j.machine)));
             }
         }
@@ -201,7 +204,8 @@ impl Model {
         let mut trace: Vec<((usize, Move), Option<usize>)> = Vec::new();
         while let Some((state, trace_index)) = open.pop_front() {
             if self.has_violation(&state) {
-                let back: Vec<usize> = std::iter::successors(trace_index, |trace_index: &usize| trace[*trace_index].1).collect();
+                let back: Vec<usize> =
+                    std::iter::successors(trace_index, |trace_index: &usize| trace[*trace_index].1).collect();
                 return Err(back.into_iter().rev().map(|trace_index| trace[trace_index].0).collect());
             }
             for &machine in &honest {

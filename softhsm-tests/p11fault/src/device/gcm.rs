@@ -1,5 +1,5 @@
-//! AES-GCM with IVs that the device makes (Thales, Luna 7 SDK reference, `CKM_AES_GCM`; AWS CloudHSM user guide, mechanisms
-//! and known issues of the PKCS#11 library).
+//! AES-GCM with IVs that the device makes (Thales, Luna 7 SDK reference, `CKM_AES_GCM`; AWS CloudHSM user guide,
+//! mechanisms and known issues of the PKCS#11 library).
 
 use super::{Device, in_session, inward, items};
 use cryptoki_sys::*;

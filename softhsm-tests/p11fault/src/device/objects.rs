@@ -1,7 +1,7 @@
 //! Object emulation: templates that a device rejects, and handles that are valid in only one session (AWS CloudHSM user
 //! guide, tables of attributes; Thales, Luna 7 SDK reference, `CKM_AES_KW`).
 
-use super::{Device, inward, items, is_unsupported, outward};
+use super::{Device, inward, is_unsupported, items, outward};
 use cryptoki_sys::*;
 
 fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {

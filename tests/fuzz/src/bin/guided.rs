@@ -7,7 +7,7 @@
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
-use tally_fuzz::{Target, write_examples, find_target};
+use tally_fuzz::{Target, find_target, write_examples};
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("TALLY_FUZZ_TARGET").unwrap_or_default();

@@ -11,11 +11,11 @@ use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
-use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
-use tally_signer::reservations::BudgetSearch;
+use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{Audience, LeaderHost};
 use tally_signer::member::{Proposal, ProposalResponse, Reports};
+use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::FailedSession;
 use tally_signer::sign_session::SignInputs;
@@ -76,7 +76,13 @@ impl LeaderHost for SimHost {
         self.commit(self.with(|cluster, at| cluster.received_batch(at, verified, origin))).await
     }
 
-    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, _: &BudgetSearch, refusal: Refusal) -> Refusal {
+    async fn log_budget_exhausted(
+        &self,
+        permit: &Permit,
+        origin: &Origin,
+        _: &BudgetSearch,
+        refusal: Refusal,
+    ) -> Refusal {
         self.log_refusal(permit.subject().verified(), origin, refusal).await
     }
 
@@ -143,7 +149,12 @@ impl LeaderHost for SimHost {
         self.with(|cluster, at| cluster.send_in_session(at, to, key, session, bytes));
     }
 
-    async fn run_session(&self, inbox: InboxHandle, start: SignInputs, presigned: Option<Presigned>) -> Result<SignResult, FailedSession> {
+    async fn run_session(
+        &self,
+        inbox: InboxHandle,
+        start: SignInputs,
+        presigned: Option<Presigned>,
+    ) -> Result<SignResult, FailedSession> {
         drive(self, inbox, start, presigned).await
     }
 
@@ -153,7 +164,8 @@ impl LeaderHost for SimHost {
     }
 
     fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
-        let body = Body::Complete { envelope: Arc::new(subject.verified().envelope().clone()), result: result.to_vec() };
+        let body =
+            Body::Complete { envelope: Arc::new(subject.verified().envelope().clone()), result: result.to_vec() };
         let bundle = self.bundle();
         self.with(|cluster, at| match to {
             Audience::All => cluster.gossip(at, &body),

@@ -4,15 +4,16 @@
 use super::RequestKey;
 use super::rows::{Rows, attempt_key, has_ended, request_key};
 use tally_domain::activation::BundleName;
-use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::key::KeyState;
 use tally_domain::key::end::RetirementState;
 use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
 use tally_domain::ports::store::{
     ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, Committed,
-    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, RetirementRow, RetirementWrite, KeyRow,
-    PeerHead, PendingCheck, RequestRow, RequestState, ReserveId, WriteBatch, StoreError, UnfreezeRow, VetoRow, Write,
+    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyRow, PeerHead, PendingCheck,
+    RequestRow, RequestState, ReserveId, RetirementRow, RetirementWrite, StoreError, UnfreezeRow, VetoRow, Write,
+    WriteBatch,
 };
+use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 
 const FOUND: &str = "the rules have found the row";
@@ -74,7 +75,9 @@ impl Rows {
                 self.set_attempt(&attempt, AttemptState::Released { partial, certificate });
             }
             Write::Abandon { attempt, message } => _ = self.set_attempt(&attempt, AttemptState::Abandoned(message)),
-            Write::ReserveBudget { tenant, claimant: by, reservations } => self.store_reservations(tenant, &by, &reservations)?,
+            Write::ReserveBudget { tenant, claimant: by, reservations } => {
+                self.store_reservations(tenant, &by, &reservations)?
+            }
             Write::SpendPresignature(presignature) => _ = self.spent.insert(presignature),
             Write::IndexContent(id) => _ = self.contents.entry(id).or_insert(first_entry),
             Write::NameBucket(named) => _ = self.bucket_names.entry(named.bucket).or_insert(named),
@@ -127,7 +130,10 @@ impl Rows {
     fn reserve(&mut self, reserved_id: ReserveId) {
         let place = self.requests.values().map(|row| row.position).max().unwrap_or(0) + 1;
         let key = (reserved_id.tenant.clone(), reserved_id.request);
-        self.requests.insert(key, RequestRow { updated_at: reserved_id.at, reserved_id, state: RequestState::Received, position: place });
+        self.requests.insert(
+            key,
+            RequestRow { updated_at: reserved_id.at, reserved_id, state: RequestState::Received, position: place },
+        );
     }
 
     fn set_state(&mut self, key: &RequestKey, state: RequestState, at: UnixMillis) -> &mut RequestRow {
@@ -142,7 +148,12 @@ impl Rows {
         known.or_insert(StoredAttempt { message: None, row })
     }
 
-    fn store_reservations(&mut self, tenant: Tenant, by: &Claimant, reservations: &Reservations) -> Result<(), Conflict> {
+    fn store_reservations(
+        &mut self,
+        tenant: Tenant,
+        by: &Claimant,
+        reservations: &Reservations,
+    ) -> Result<(), Conflict> {
         for reservation in reservations.buckets() {
             let ledger = self.buckets.entry(reservation.bucket()).or_default();
             let voted = rules::check_reservation(ledger, by, reservation, reservations.issued_at())?;
@@ -262,7 +273,8 @@ impl Rows {
         envelope: Vec<u8>,
         at: UnixMillis,
     ) -> &mut BundleRow {
-        let new = BundleRow { bundle, previous, first_seen: at, due: at, restrictive: false, vote: None, activated: None };
+        let new =
+            BundleRow { bundle, previous, first_seen: at, due: at, restrictive: false, vote: None, activated: None };
         &mut self.bundles.entry(bundle.version).or_insert((new, envelope)).0
     }
 }

@@ -3,16 +3,16 @@
 use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};
 use tally_domain::activation::BundleName;
-use tally_domain::reservation::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::rules::Tables as _;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead,
-    PendingCheck, RequestRow, WriteBatch, Store, StoreError, UnfreezeRow, VetoRow, PendingApprovalRow,
+    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
+    PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
 };
-use tally_domain::{Digest, Incarnation, KeyName, BucketId, NodeName, RequestId, Tenant};
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
 
 /// The rows of a [`Journal`](super::Journal) as a [`Store`].
 #[derive(Default)]
@@ -34,7 +34,8 @@ impl Store for JournalStore {
     }
 
     fn requests(&self, tenant: &Tenant, before: Option<u64>, limit: u32) -> Result<Vec<RequestRow>, StoreError> {
-        let wanted = |row: &&RequestRow| row.reserved_id.tenant == *tenant && before.is_none_or(|place| row.position < place);
+        let wanted =
+            |row: &&RequestRow| row.reserved_id.tenant == *tenant && before.is_none_or(|place| row.position < place);
         let mut found: Vec<_> = self.rows().requests.values().filter(wanted).cloned().collect();
         found.sort_by_key(|row| std::cmp::Reverse(row.position));
         found.truncate(limit as usize);

@@ -4,22 +4,23 @@ use super::RequestKey;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
-use tally_domain::inherited::InheritedRequest;
-use tally_domain::reservation::BucketLedger;
 use tally_domain::detached::ContentId;
+use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, KeyBlockers, StoredAttempt, Tables,
+    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow, FreezeState,
-    StateSyncRow, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead, PendingCheck,
-    RequestRow, RequestState, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow, PendingApprovalRow,
+    HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead, PendingApprovalRow, PendingCheck,
+    RequestRow, RequestState, RetirementRow, StateSyncRow, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow,
 };
+use tally_domain::reservation::BucketLedger;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
-    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, BucketId, NodeName, ApproverName, Tenant,
+    ApproverName, Attempt, BucketId, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName,
+    Tenant,
 };
 
 /// SQLite's tables as maps, without the vault.

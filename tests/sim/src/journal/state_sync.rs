@@ -3,13 +3,13 @@
 use super::port::JournalStore;
 use super::rows::{Rows, request_key};
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::reservation::{BucketLedger, VotedReservation};
 use tally_domain::ports::store::rules::{self, Read, RequestRef, Tables as _};
 use tally_domain::ports::store::{
-    ReservationKey, StateSyncRow, StateSyncWrite, StateSyncStore, BucketRow, RequestIdRow, RequestState, SyncSourceRow, SyncedKeyName,
-    reservation_key,
+    BucketRow, RequestIdRow, RequestState, ReservationKey, StateSyncRow, StateSyncStore, StateSyncWrite, SyncSourceRow,
+    SyncedKeyName, reservation_key,
 };
-use tally_domain::{KeyName, BucketId};
+use tally_domain::reservation::{BucketLedger, VotedReservation};
+use tally_domain::{BucketId, KeyName};
 
 impl Rows {
     pub fn store_state_sync(&mut self, write: StateSyncWrite) {
@@ -29,13 +29,19 @@ impl Rows {
                 *ledger = BucketLedger::new(ledger.pruned_before().max(time), ledger.voted().cloned().collect());
             }
             StateSyncWrite::Name(synced) => {
-                self.synced_names.entry(synced.name.clone()).or_default().entry(synced.sync_source.clone()).or_insert(synced);
+                self.synced_names
+                    .entry(synced.name.clone())
+                    .or_default()
+                    .entry(synced.sync_source.clone())
+                    .or_insert(synced);
             }
             StateSyncWrite::AdoptHsmKey { name, row, .. } => {
                 let certificate = row.certificate.clone();
                 self.hsm_keys.entry(name).or_insert(row).certificate = certificate;
             }
-            StateSyncWrite::Finish => self.state_sync = self.state_sync.map(|row| StateSyncRow { finished: true, ..row }),
+            StateSyncWrite::Finish => {
+                self.state_sync = self.state_sync.map(|row| StateSyncRow { finished: true, ..row })
+            }
         }
     }
 }
@@ -80,14 +86,22 @@ impl StateSyncStore for JournalStore {
 
     fn list_reservations(&self, after: Option<ReservationKey>, limit: u32) -> Read<Vec<(BucketId, VotedReservation)>> {
         let rows = self.rows();
-        let reservations = rows.buckets.iter().flat_map(|(bucket, ledger)| ledger.voted().map(|voted| (*bucket, voted.clone())));
+        let reservations =
+            rows.buckets.iter().flat_map(|(bucket, ledger)| ledger.voted().map(|voted| (*bucket, voted.clone())));
         page(reservations.map(|(bucket, voted)| (reservation_key(bucket, &voted), (bucket, voted))), after, limit)
     }
 
     fn list_buckets(&self, after: Option<BucketId>, limit: u32) -> Read<Vec<BucketRow>> {
         let rows = self.rows();
         let buckets = rows.buckets.iter().map(|(&bucket, ledger)| {
-            (bucket, BucketRow { bucket, pruned_before: ledger.pruned_before(), named: rows.bucket_names.get(&bucket).cloned() })
+            (
+                bucket,
+                BucketRow {
+                    bucket,
+                    pruned_before: ledger.pruned_before(),
+                    named: rows.bucket_names.get(&bucket).cloned(),
+                },
+            )
         });
         page(buckets, after, limit)
     }

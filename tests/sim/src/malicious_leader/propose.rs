@@ -1,11 +1,11 @@
 //! The proposals of a malicious leader.
 
-use super::reservations::{ForgedReservations, reserve_at, forge};
+use super::reservations::{ForgedReservations, forge, reserve_at};
 use super::{Attack, LedSession};
+use crate::approvers::DESK;
 use crate::cluster::{Arrival, Cluster};
 use crate::node::{LoadedKey, SessionKey};
 use crate::packet::{Body, ProposeRequest};
-use crate::approvers::DESK;
 use rand::RngExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use tally_domain::ports::store::{AttemptState, WriteBatch};
 use tally_domain::vote::Abandonment;
 use tally_domain::{Attempt, Digest, FreezeId, NodeName, PartyIndex, Reason, Refusal, Scope, SignerSet};
 use tally_signer::admit;
-use tally_signer::reservations::attach_reservations;
 use tally_signer::freeze::Freezes;
 use tally_signer::lead::signer_set;
 use tally_signer::member::{Proposal, ProposalResponse};
+use tally_signer::reservations::attach_reservations;
 use tally_signer::session::SessionError;
 use tally_signer::sign_session::SignInputs;
 
@@ -68,7 +68,14 @@ impl Cluster {
     }
 
     /// Starts one session by proposing it.
-    fn start_session(&mut self, arrival: &Arrival, nth: usize, peers: Vec<NodeName>, envelope: Envelope, loaded: LoadedKey) {
+    fn start_session(
+        &mut self,
+        arrival: &Arrival,
+        nth: usize,
+        peers: Vec<NodeName>,
+        envelope: Envelope,
+        loaded: LoadedKey,
+    ) {
         let (at, attack, now) = (&arrival.at, self.current_attack(), self.clock(&arrival.at));
         let bundle = self.world.bundle.clone();
         let mut verified = admit::verify_intent(&bundle, envelope.clone()).expect("clients are honest");
@@ -87,7 +94,8 @@ impl Cluster {
         let permit = admit::admit_sign(verified, Some(key), &Freezes::default(), &bundle, now, |_| Ok(charged));
         let reservations = forged.as_ref().and_then(|l| l.reservations.clone());
         let issued_at = reservations.as_ref().map_or(now, tally_domain::Reservations::issued_at);
-        let reserved = attach_reservations(permit.expect("permitted"), reservations, issued_at).expect("the forged reservations match the forged charges");
+        let reserved = attach_reservations(permit.expect("permitted"), reservations, issued_at)
+            .expect("the forged reservations match the forged charges");
         let approvals = reserved.permit().approvals().to_vec();
         let (members, signers) = signer_set(&loaded.record, at, &peers).expect("t signers");
         let (attempt, abandonments) = self.attempt(at, &envelope, &peers);
@@ -217,7 +225,9 @@ impl Cluster {
                 let boot_cert = Some(self.live(&peers[0]).boot.cert().clone());
                 (Attempt(2), vec![SignedMessage { boot_cert, ..own }])
             }
-            Attack::PromiseOfAnotherRequest => (Attempt(2), vec![stored_abandonment(self, &spare).expect("a statement")]),
+            Attack::PromiseOfAnotherRequest => {
+                (Attempt(2), vec![stored_abandonment(self, &spare).expect("a statement")])
+            }
             Attack::PromiseBroken => (Attempt(2), vec![own]),
             Attack::VotesOfAnotherAttempt => {
                 let of = (abandonment.tenant, abandonment.request_id);
@@ -228,11 +238,18 @@ impl Cluster {
     }
 
     /// A member has answered a proposal.
-    pub(super) fn on_proposal_response(&mut self, from: &NodeName, rpc: u64, response: Result<ProposalResponse, Refusal>) {
+    pub(super) fn on_proposal_response(
+        &mut self,
+        from: &NodeName,
+        rpc: u64,
+        response: Result<ProposalResponse, Refusal>,
+    ) {
         let response = response.and_then(|response| match response {
             ProposalResponse::Joined(()) | ProposalResponse::Completed(_) => Ok(()),
             ProposalResponse::Conflict(_) => Err(Reason::Contention.into()),
-            ProposalResponse::Signed(_) | ProposalResponse::PresignatureMissing => panic!("the malicious leader has proposed no presignature"),
+            ProposalResponse::Signed(_) | ProposalResponse::PresignatureMissing => {
+                panic!("the malicious leader has proposed no presignature")
+            }
         });
         let Some(session) = self.attacker().rpcs.remove(&rpc) else { return };
         let at = self.attacker().node.clone();

@@ -3,7 +3,7 @@
 use super::{Attack, Recorded};
 use prost::Message as _;
 use tally_domain::reservation::{INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
-use tally_domain::{Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, UnixMillis};
+use tally_domain::{BucketId, BucketReservation, Charge, Interval, LimitId, Reservations, UnixMillis};
 
 /// Reservations, the charges that they match exactly, and their encoding for the members.
 #[derive(Clone)]
@@ -47,7 +47,14 @@ fn reserve_ranges(charge: &Charge, ranges: Vec<Interval>, issued_at: UnixMillis)
 
 /// Builds an attack's reservations for this charge, where the free budget starts at `free`. `nth` numbers the session
 /// if one request has several.
-pub(super) fn forge(attack: Attack, charge: &Charge, free: u128, recorded: &Recorded, now: UnixMillis, nth: usize) -> ForgedReservations {
+pub(super) fn forge(
+    attack: Attack,
+    charge: &Charge,
+    free: u128,
+    recorded: &Recorded,
+    now: UnixMillis,
+    nth: usize,
+) -> ForgedReservations {
     let charge = charge.clone();
     let earlier = || recorded.reservations.as_ref().expect("an earlier request").buckets()[0].intervals()[0];
     let elsewhere = || BucketId::of(&LimitId::parse("elsewhere").expect("a name"), &[]);

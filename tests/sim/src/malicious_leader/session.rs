@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::vote::VoteBody;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_signer::member::VoteOutcome;
@@ -108,7 +108,11 @@ impl Cluster {
         body: Vec<u8>,
     ) {
         let at = self.attacker().node.clone();
-        let verdicts = if self.current_attack() == Attack::SaidToVoters { self.attacker().false_approvals.clone() } else { verdicts };
+        let verdicts = if self.current_attack() == Attack::SaidToVoters {
+            self.attacker().false_approvals.clone()
+        } else {
+            verdicts
+        };
         let (envelope, verdicts, body) = (Arc::new(envelope), Arc::new(verdicts), Arc::new(body));
         for voter in voters {
             let (envelope, verdicts, body) = (envelope.clone(), verdicts.clone(), body.clone());
@@ -117,7 +121,12 @@ impl Cluster {
     }
 
     /// A voter has answered.
-    pub(super) fn on_vote_response(&mut self, from: &NodeName, key: SessionKey, response: Result<VoteOutcome, Refusal>) {
+    pub(super) fn on_vote_response(
+        &mut self,
+        from: &NodeName,
+        key: SessionKey,
+        response: Result<VoteOutcome, Refusal>,
+    ) {
         let response = response.and_then(|response| match response {
             VoteOutcome::Vote(vote) => Ok(vote),
             VoteOutcome::Conflict(_) => Err(Reason::Contention.into()),
@@ -128,7 +137,8 @@ impl Cluster {
         if session.machine.is_none() {
             session.early_votes.extend(response.map(|vote| vote.encode_to_vec()));
             session.pending_requests -= 1;
-            let now_due = if session.pending_requests == 0 { std::mem::take(&mut session.held_back) } else { Vec::new() };
+            let now_due =
+                if session.pending_requests == 0 { std::mem::take(&mut session.held_back) } else { Vec::new() };
             for (to, body) in now_due {
                 self.send_unchecked(&at, &to, body);
             }

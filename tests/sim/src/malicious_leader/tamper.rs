@@ -50,7 +50,9 @@ impl Cluster {
                 let led: &LedSession = &self.attacker().sessions[&key];
                 Some(led.early_votes.first().expect("a vote that was asked for first").clone())
             }
-            Attack::VotesOfAnotherRequest | Attack::VotesOfAnotherAttempt => return self.attacker().recorded.votes.clone(),
+            Attack::VotesOfAnotherRequest | Attack::VotesOfAnotherAttempt => {
+                return self.attacker().recorded.votes.clone();
+            }
             _ => return votes,
         };
         votes.pop();
@@ -84,7 +86,8 @@ impl Cluster {
     fn shifted_vote(&self, vote: &VoteBody, nth: u128) -> VoteBody {
         let Some(reservations) = vote.reservations.as_ref() else { return vote.clone() };
         let reservation = &reservations.buckets()[0];
-        let (bucket, max, window_ms, amount) = (reservation.bucket(), reservation.max(), reservation.window_ms(), reservation.amount());
+        let (bucket, max, window_ms, amount) =
+            (reservation.bucket(), reservation.max(), reservation.window_ms(), reservation.amount());
         let charge = Charge { limit: self.world.limit_id(), bucket, max, window_ms, amount };
         let from = reservation.intervals()[0].from() + nth * amount;
         VoteBody { reservations: Some(reserve_at(&charge, from, reservations.issued_at())), ..vote.clone() }

@@ -10,7 +10,7 @@ use tally_domain::approval::Verdict::{self, Approve, Reject};
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_sim::world::Limit;
-use tally_sim::{Cluster, Faults, Genesis, Attack, World};
+use tally_sim::{Attack, Cluster, Faults, Genesis, World};
 
 const LIMIT: Limit = Limit { max: 80, window_ms: 60_000 };
 
@@ -163,11 +163,15 @@ struct MaliciousRun<'a> {
 impl<'a> MaliciousRun<'a> {
     /// Sets up a run in which the first request has succeeded.
     fn new(genesis: &'a Genesis, seed: u64) -> Self {
-        let (first, second) = (genesis.world.note_needing_approval(1, "the first"), genesis.world.note_needing_approval(2, "the second"));
+        let (first, second) =
+            (genesis.world.note_needing_approval(1, "the first"), genesis.world.note_needing_approval(2, "the second"));
         let leader = genesis.world.names[seed as usize % 3].clone();
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.corrupt_leader(&leader, vec![first.clone()]);
-        cluster.set_approvals(["alice", "bob"].map(|approver| sign_verdict(genesis, &first, approver, Approve)).to_vec(), Vec::new());
+        cluster.set_approvals(
+            ["alice", "bob"].map(|approver| sign_verdict(genesis, &first, approver, Approve)).to_vec(),
+            Vec::new(),
+        );
         cluster.call(&leader, &first);
         cluster.run();
         assert!(done_anywhere(&cluster, 1), "the leader can lead: {:?}", cluster.honest_responses());
@@ -184,7 +188,11 @@ impl<'a> MaliciousRun<'a> {
         self.cluster.set_attack(Some(attack));
         self.cluster.call(&self.leader, &self.second);
         self.cluster.run();
-        self.cluster.honest_responses().iter().filter_map(|reasons| reasons.refusal.as_ref().map(|refusal| refusal.reason)).collect()
+        self.cluster
+            .honest_responses()
+            .iter()
+            .filter_map(|reasons| reasons.refusal.as_ref().map(|refusal| refusal.reason))
+            .collect()
     }
 
     /// The leader becomes honest again, and the approvers submit their approvals to every node.
@@ -222,7 +230,11 @@ fn invalid_approvals(genesis: &Genesis, run: &MaliciousRun<'_>) -> Vec<(&'static
         ("one approver with both keys", vec![alice.clone(), by("alice", Approve, "alice-2")], AlreadyApproved),
         ("the requester", vec![alice.clone(), by("carol", Approve, "carol")], ApprovalInitiator),
         ("an ineligible approver", vec![alice.clone(), by("dora", Approve, "dora")], ApprovalsRequired),
-        ("an approver's name and a stranger's key", vec![alice.clone(), by("bob", Approve, "mallory")], ApprovalSignature),
+        (
+            "an approver's name and a stranger's key",
+            vec![alice.clone(), by("bob", Approve, "mallory")],
+            ApprovalSignature,
+        ),
         ("an approver's name and another's key", vec![alice.clone(), by("bob", Approve, "alice")], ApprovalSignature),
         ("approvals of another request", vec![of_first("alice"), of_first("bob")], ApprovalMismatch),
         ("a signature under another text", vec![alice.clone(), moved], ApprovalSignature),
@@ -270,7 +282,10 @@ fn s_2_2_13_leader_with_valid_approvals_signs_only_with_nodes_unaware_of_a_rejec
         // It stays rejected at every node, whatever the approvers sign afterwards.
         run.heal();
         assert!(!done_anywhere(&run.cluster, 2), "SIM_SEED={seed}");
-        assert!(responses(&mut run.cluster, &run.second).iter().all(|a| *a == Some(Reason::Rejected)), "SIM_SEED={seed}");
+        assert!(
+            responses(&mut run.cluster, &run.second).iter().all(|a| *a == Some(Reason::Rejected)),
+            "SIM_SEED={seed}"
+        );
         run.check();
     }
 }

@@ -4,7 +4,7 @@
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, Refusal, Scheme};
 use tally_sim::world::Limit;
-use tally_sim::{Cluster, Faults, Genesis, Attack, World};
+use tally_sim::{Attack, Cluster, Faults, Genesis, World};
 
 const FIRST: &str = "nine byte";
 const SECOND: &str = "nine else";

@@ -10,7 +10,13 @@ use tally_sim::{Behaviour, Cluster, Faults, Genesis, Guard, World};
 const SEEDS_MAX: u64 = 100;
 
 /// Plays each seed with and without the guard, until all `expected` violations have been reported.
-fn assert_guard_needed(guard: Guard, expected: &[&str], genesis: &Genesis, faults: Faults, schedule: impl Fn(&mut Cluster)) {
+fn assert_guard_needed(
+    guard: Guard,
+    expected: &[&str],
+    genesis: &Genesis,
+    faults: Faults,
+    schedule: impl Fn(&mut Cluster),
+) {
     let mut missing = expected.to_vec();
     for seed in 0..SEEDS_MAX {
         let [mut with, mut without] = [(); 2].map(|()| Cluster::new(genesis, seed, faults));
@@ -47,7 +53,9 @@ fn without_the_reservation_check_a_unit_is_certified_twice_and_the_limit_is_exce
 #[test]
 fn without_fsync_a_crash_leads_to_a_second_partial_and_a_second_result() {
     let faults = Faults { crash_at_write: 0.1, restart: 0.2, ..Faults::NONE };
-    assert_guard_needed(Guard::Fsync, &["I2:", "I14:"], &TWO_OF_THREE, faults, |cluster| race(cluster, &TWO_OF_THREE, 3));
+    assert_guard_needed(Guard::Fsync, &["I2:", "I14:"], &TWO_OF_THREE, faults, |cluster| {
+        race(cluster, &TWO_OF_THREE, 3)
+    });
 }
 
 #[test]
@@ -74,7 +82,9 @@ fn without_the_single_vote_guard_an_attempt_gets_a_second_partial() {
 
 #[test]
 fn without_the_single_use_guard_one_nonce_gives_two_partials() {
-    assert_guard_needed(Guard::SingleUse, &["I3:"], &TWO_OF_THREE, Faults::NONE, |cluster| race(cluster, &TWO_OF_THREE, 2));
+    assert_guard_needed(Guard::SingleUse, &["I3:"], &TWO_OF_THREE, Faults::NONE, |cluster| {
+        race(cluster, &TWO_OF_THREE, 2)
+    });
 }
 
 /// Signs six notes at one leader, whose pool is filled in between.
@@ -101,7 +111,10 @@ fn stored_state_alone_prevents_a_second_vote_with_one_presignature() {
         cluster.switch_off(Guard::TakenFromPool);
         sign_sequentially(&mut cluster);
         let violations = &cluster.history.violations;
-        assert!(violations.iter().all(|what| what.ends_with("the presignature was already used for a vote")), "{violations:?}");
+        assert!(
+            violations.iter().all(|what| what.ends_with("the presignature was already used for a vote")),
+            "{violations:?}"
+        );
         refused += violations.len();
     }
     assert!(refused > 0);

@@ -10,12 +10,12 @@
 
 mod approvals;
 mod byzantine;
-mod malicious_leader;
 mod forgotten_votes;
 mod freezes;
 mod guards;
 mod interrupted_checks;
 mod limits;
+mod malicious_leader;
 mod presignatures;
 mod restored;
 mod rosters;

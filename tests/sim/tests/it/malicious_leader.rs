@@ -3,11 +3,11 @@
 //! `SIM_RUNS=n` runs n schedules.
 
 use std::sync::LazyLock;
-use tally_audit::event::{Event, Origin, Verdict, EventBody};
+use tally_audit::event::{Event, EventBody, Origin, Verdict};
 use tally_domain::dsse::Envelope;
 use tally_domain::{KeyName, NodeName, Reason, RequestId, Scheme, Scope, Tenant};
 use tally_sim::world::{Limit, NOTES};
-use tally_sim::{Behaviour, Cluster, Faults, Genesis, Attack, World};
+use tally_sim::{Attack, Behaviour, Cluster, Faults, Genesis, World};
 
 const LIMIT: Limit = Limit { max: 80, window_ms: 60_000 };
 
@@ -234,8 +234,7 @@ impl<'a> Run<'a> {
 
     /// Whether some honest node has logged its refusal of a request from the leader.
     fn logged(&self, reason: Reason) -> bool {
-        let by_leader =
-            |what: &EventBody| matches!(what, EventBody::IntentReceived { from: Origin::Peer(p), .. } if *p == self.leader);
+        let by_leader = |what: &EventBody| matches!(what, EventBody::IntentReceived { from: Origin::Peer(p), .. } if *p == self.leader);
         let refused = |what: &EventBody| matches!(what, EventBody::Decided { verdict: Verdict::Refused { reason: r, .. }, .. } if r == reason.as_str());
         self.honest_nodes().iter().any(|n| self.log(n).windows(2).any(|pair| by_leader(&pair[0]) && refused(&pair[1])))
     }
@@ -260,7 +259,8 @@ impl<'a> Run<'a> {
         assert!(failures.iter().flat_map(|f| &f.culprits).all(|c| *c == self.leader), "{what}: {failures:#?}");
         let has_text = |text: &str| failures.iter().any(|f| f.error.contains(text));
         let refused = |reason: Reason, text: &str| {
-            let refusals = self.cluster.honest_responses().iter().filter(|h| honest(&h.from)).filter_map(|h| h.refusal.as_ref());
+            let refusals =
+                self.cluster.honest_responses().iter().filter(|h| honest(&h.from)).filter_map(|h| h.refusal.as_ref());
             let mut matching = refusals.filter(|refusal| refusal.reason == reason);
             matching.any(|refusal| text.is_empty() || refusal.metadata.values().any(|v| v.contains(text)))
         };
@@ -365,7 +365,9 @@ fn seeds(from: usize, runs: u64) -> Box<dyn Iterator<Item = u64>> {
 /// Runs every deviation, then reports those that broke an invariant or drew the wrong reaction.
 fn run_attacks(genesis: &Genesis, runs: u64) {
     let mut failed = Vec::new();
-    for (from, (attack, expected)) in ATTACKS.into_iter().enumerate().filter(|(_, (attack, _))| applies(*attack, genesis)) {
+    for (from, (attack, expected)) in
+        ATTACKS.into_iter().enumerate().filter(|(_, (attack, _))| applies(*attack, genesis))
+    {
         let expected = expected_reaction(attack, expected, genesis);
         let run_seed = |seed| {
             let mut run = Run::new(genesis, attack, seed);
@@ -373,7 +375,9 @@ fn run_attacks(genesis: &Genesis, runs: u64) {
             run.assert_invariants(expected);
         };
         failed.extend(
-            seeds(from, runs).filter(|seed| std::panic::catch_unwind(|| run_seed(*seed)).is_err()).map(|seed| (attack, seed)),
+            seeds(from, runs)
+                .filter(|seed| std::panic::catch_unwind(|| run_seed(*seed)).is_err())
+                .map(|seed| (attack, seed)),
         );
     }
     assert!(failed.is_empty(), "{failed:?}");

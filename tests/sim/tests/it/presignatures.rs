@@ -101,7 +101,8 @@ fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
     use Behaviour::*;
     let attacks = [WrongSeed, SamePresignature, FlipPartial, VoteDigest, VoteNonce, VoteAttempt, VoteForgedBoot];
     for genesis in [&*TWO_OF_THREE, &*THREE_OF_FIVE, &*ECDSA] {
-        let attacks = if genesis.created.record.scheme == Scheme::EcdsaSecp256k1 { &attacks[..3] } else { &attacks[..] };
+        let attacks =
+            if genesis.created.record.scheme == Scheme::EcdsaSecp256k1 { &attacks[..3] } else { &attacks[..] };
         for (attack, leads) in attacks.iter().flat_map(|attack| [(*attack, false), (*attack, true)]) {
             let (first, malicious) = (&genesis.world.names[0], &genesis.world.names[1]);
             let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
@@ -111,7 +112,11 @@ fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
             let outcomes = [1, 2].map(|id| submit(&mut cluster, genesis, if leads { malicious } else { first }, id));
             // With three signers, the leader may only see another member abort, and so pick the malicious node again.
             let must_succeed = !leads && genesis.created.record.threshold.t() == 2;
-            assert!(!must_succeed || outcomes.iter().all(|(_, signed)| *signed), "{attack:?}: {:#?}", cluster.history.failures);
+            assert!(
+                !must_succeed || outcomes.iter().all(|(_, signed)| *signed),
+                "{attack:?}: {:#?}",
+                cluster.history.failures
+            );
             let noticed = cluster.history.failures.len() as u64 + count(&cluster, "presignature missing");
             // These cases have no effect: direct signing never sends the leader's partial, and a member proposes
             // nothing.

@@ -6,8 +6,8 @@ mod sync_sources;
 use crate::{assert_no_violations, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tally_domain::reservation::horizon_ms;
 use tally_domain::dsse::Envelope;
+use tally_domain::reservation::horizon_ms;
 use tally_domain::{Reason, Scheme};
 use tally_sim::world::{Limit, node_name as n};
 use tally_sim::{Behaviour, Cluster, Faults, Genesis, World};
@@ -82,13 +82,14 @@ fn send_requests(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut 
     cluster.run();
 }
 
-/// Makes the changes one after the other, each in the middle of requests and faults. The disk of `restored` goes back to
-/// its first state before each.
+/// Makes the changes one after the other, each in the middle of requests and faults. The disk of `restored` goes back
+/// to its first state before each.
 fn run_schedule(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
     let (mut releases, mut pages) = (0, 0);
     for seed in seeds(8) {
         println!("SIM_SEED={seed}");
-        let (mut cluster, mut rng, mut requests) = (with_malicious_node(genesis, seed), StdRng::seed_from_u64(!seed), Vec::new());
+        let (mut cluster, mut rng, mut requests) =
+            (with_malicious_node(genesis, seed), StdRng::seed_from_u64(!seed), Vec::new());
         cluster.enable_catch_up();
         send_requests(&mut cluster, &mut requests, &mut rng);
         for change in changes {

@@ -74,10 +74,7 @@ fn silence_in_signing(genesis: &Genesis, behaviour: Behaviour, stage: &str, id: 
     assert!(!failures.is_empty(), "{label}: nobody noticed");
     for failure in &failures {
         assert_eq!(failure.refusal.reason, Reason::Signers, "{label}: {failure:?}");
-        assert!(
-            failure.error.contains("Silent") && failure.error.contains(&format!("stage: \"{stage}\"")),
-            "{label}"
-        );
+        assert!(failure.error.contains("Silent") && failure.error.contains(&format!("stage: \"{stage}\"")), "{label}");
         assert_eq!((&failure.missing, &failure.culprits), (&vec![malicious.clone()], &vec![]), "{label}");
     }
     let result = cluster.response(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{label}: {refusal:?}"));

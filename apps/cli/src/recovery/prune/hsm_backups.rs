@@ -42,7 +42,9 @@ impl HsmBackups {
 
     fn scan(&mut self, backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<()> {
         let is_ours = |b: &Backup| {
-            hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == reported.node && Some(b.recovery_key) == reported.recovery_key
+            hsm_backup::is_hsm_backup(b.label.kind)
+                && b.label.node == reported.node
+                && Some(b.recovery_key) == reported.recovery_key
         };
         for file in backup_dir.list()?.into_keys() {
             // Only a manifest keeps its name when it changes.
@@ -65,7 +67,8 @@ impl HsmBackups {
     /// Records which keys in the current machine's manifest have a complete backup. Returns true if another scan cannot
     /// add anything.
     fn record_complete(&mut self) -> bool {
-        let present = self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.matches_label(old)));
+        let present =
+            self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.matches_label(old)));
         let Some((_, manifest)) = present.max_by_key(|(_, manifest)| manifest.created_at) else { return true };
         for (name, file) in &manifest.keys {
             if self.keys.get(file).is_some_and(|key| hsm_backup::is_complete(key, &self.pages)) {

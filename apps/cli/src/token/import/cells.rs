@@ -9,8 +9,8 @@ use zeroize::Zeroizing;
 /// The column separators in common exports.
 pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
-/// Significant digits that spreadsheets keep of a number; those after them become 0 (Microsoft's specifications of Excel,
-/// "Number precision").
+/// Significant digits that spreadsheets keep of a number; those after them become 0 (Microsoft's specifications of
+/// Excel, "Number precision").
 const SPREADSHEET_DIGITS: usize = 15;
 
 /// From here on a double does not hold every whole number (IEEE 754): 2^53.
@@ -160,7 +160,11 @@ fn plain_number(text: &str) -> PanCell {
             Err(bad) => PanCell::Invalid(strip_separators(whole), bad),
         };
     }
-    if bad == BadPan::Luhn && looks_truncated(text) { PanCell::Truncated } else { PanCell::Invalid(strip_separators(text), bad) }
+    if bad == BadPan::Luhn && looks_truncated(text) {
+        PanCell::Truncated
+    } else {
+        PanCell::Invalid(strip_separators(text), bad)
+    }
 }
 
 /// Strips the separators from text that is otherwise all digits. Nodes of the last release accept fewer separator

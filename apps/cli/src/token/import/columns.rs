@@ -36,7 +36,8 @@ impl ColumnOptions {
     pub fn role(&self, name: &str, index: Option<usize>) -> Role {
         let detected = names::role(name);
         let is = |selector: &String| {
-            let same = selector.trim() == name.trim() || (!normalized(name).is_empty() && normalized(selector) == normalized(name));
+            let same = selector.trim() == name.trim()
+                || (!normalized(name).is_empty() && normalized(selector) == normalized(name));
             (same && !name.is_empty()) || index.is_some_and(|index| selector.trim() == (index + 1).to_string())
         };
         match detected {
@@ -106,7 +107,8 @@ pub fn no_pan_column_error(holder: Option<(&str, Option<usize>)>) -> UsageError 
 /// Builds the error for a file with verification codes, PINs or track data.
 pub fn sensitive_column_error(name: &str, index: Option<usize>) -> UsageError {
     UsageError(format!(
-        "{} is named like a verification code, PIN or track data, which must not be stored after authorization: remove it from the file. If it contains something else, rename it",
+        "{} is named like a verification code, PIN or track data, which must not be stored after authorization: \
+         remove it from the file. If it contains something else, rename it",
         label(name, index)
     ))
 }
@@ -114,7 +116,8 @@ pub fn sensitive_column_error(name: &str, index: Option<usize>) -> UsageError {
 /// Builds the error for a subject column that contains personal names.
 pub fn personal_names_error(name: &str, index: Option<usize>) -> UsageError {
     UsageError(format!(
-        "{} contains personal names instead of customer IDs, and they would be stored unchanged: skip it with {}. If they are not names, pass {}",
+        "{} contains personal names instead of customer IDs, and they would be stored unchanged: skip it with {}. If \
+         they are not names, pass {}",
         label(name, index),
         option("ignore", name, index),
         option("subject", name, index)
@@ -129,7 +132,8 @@ pub fn unknown_columns_error(names: &[(&str, Option<usize>)]) -> UsageError {
     let (are, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
     let one = if names.len() == 1 { "it" } else { "one of them" };
     UsageError(format!(
-        "{} {are} not recognized as the card number or a customer ID. Skip {them} with {}. If {one} is a customer ID, select that column with --subject-column",
+        "{} {are} not recognized as the card number or a customer ID. Skip {them} with {}. If {one} is a customer \
+         ID, select that column with --subject-column",
         all(&label, ", "),
         all(&|name, index| option("ignore", name, index), " ")
     ))

@@ -27,7 +27,8 @@ impl DomainCheck {
 /// Queries the domain. A dry run also works without a profile, or while no node responds.
 ///
 /// # Errors
-/// [`UsageError`] if the file has subjects and the domain does not store them. [`ClientError`] if a node refuses the query.
+/// [`UsageError`] if the file has subjects and the domain does not store them. [`ClientError`] if a node refuses the
+/// query.
 pub async fn check(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> anyhow::Result<DomainCheck> {
     let client = match profile.client() {
         Ok(client) => client,
@@ -51,8 +52,8 @@ pub async fn check(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> a
 pub fn subjects_unsupported_error(reading: &RowParser) -> UsageError {
     let (name, index) = reading.subject();
     UsageError(format!(
-        "the token domain does not store subjects, because a card gets the same card token regardless of the cardholder: run the same \
-         command with {}, or use a domain that reuses tokens per subject",
+        "the token domain does not store subjects, because a card gets the same card token regardless of the \
+         cardholder: run the same command with {}, or use a domain that reuses tokens per subject",
         option("ignore", name, index)
     ))
 }

@@ -5,7 +5,10 @@
 //! code that was mistaken for a customer number would be stored in plaintext.
 
 use super::cells::{self, SEPARATORS};
-use super::columns::{ColumnOptions, in_line, label, no_pan_column_error, option, sensitive_column_error, safe_to_echo, unknown_columns_error};
+use super::columns::{
+    ColumnOptions, in_line, label, no_pan_column_error, option, safe_to_echo, sensitive_column_error,
+    unknown_columns_error,
+};
 use super::names::{self, Role, normalized};
 use crate::output::UsageError;
 use zeroize::Zeroizing;
@@ -62,7 +65,8 @@ impl Layout {
         {
             if let [(name, index), (other, at), ..] = of(role).as_slice() {
                 return Err(UsageError(format!(
-                    "{} and {} are both named as {message}: select one, for example with {}, and skip the other with {}",
+                    "{} and {} are both named as {message}: select one, for example with {}, and skip the other with \
+                     {}",
                     label(name, *index),
                     label(other, *at),
                     option(word, name, *index),
@@ -73,7 +77,9 @@ impl Layout {
         let unnamed: Vec<_> = of(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
         let is_known = !of(Role::Number).is_empty() && unnamed.is_empty();
         if !is_known && unnamed.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
-            return Err(UsageError("some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into()));
+            return Err(UsageError(
+                "some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into(),
+            ));
         }
         if of(Role::Number).is_empty() {
             let holder = unnamed.iter().find(|(_, index)| index.is_some_and(has_card));
@@ -94,7 +100,12 @@ impl Layout {
     }
 
     /// Builds the layout of a table without headings, from its first card.
-    fn from_positions(options: &ColumnOptions, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, UsageError> {
+    fn from_positions(
+        options: &ColumnOptions,
+        cells: &[&str],
+        separator: Option<char>,
+        first: u64,
+    ) -> Result<Self, UsageError> {
         if let Some((_, name)) = options.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
             let name = safe_to_echo(name).unwrap_or("a column");
             return Err(UsageError(format!(
@@ -111,7 +122,8 @@ impl Layout {
                 let number = number + 1;
                 return Err(UsageError(format!(
                     "the file has no headings, and the card number is in column {number}, not in the first: pass \
-                     --number-column {number}, and {subject} if that column identifies the cardholder; --ignore-column skips a column"
+                     --number-column {number}, and {subject} if that column identifies the cardholder; \
+                     --ignore-column skips a column"
                 )));
             }
             if let Some(role) = roles.first_mut() {
@@ -130,7 +142,8 @@ impl Layout {
         if let Some(index) = unknown.first() {
             let ignored = unknown.iter().map(|index| option("ignore", "", Some(*index))).collect::<Vec<_>>().join(" ");
             return Err(UsageError(format!(
-                "the file has {filled} columns and no headings: pass {} for customer IDs, and skip the other columns: {ignored}",
+                "the file has {filled} columns and no headings: pass {} for customer IDs, and skip the other \
+                 columns: {ignored}",
                 option("subject", "", Some(*index))
             )));
         }
@@ -241,7 +254,8 @@ impl<'a> HeaderScanner<'a> {
                 separators.iter().filter(|separator| cells::split(line, **separator).iter().any(|cell| wanted(cell)));
             found.copied().max_by_key(|separator| cells::split(line, *separator).len())
         };
-        let several = |line: &str, separator: char| cells::has_separator(line, separator).then_some(separator).or(self.separator);
+        let several =
+            |line: &str, separator: char| cells::has_separator(line, separator).then_some(separator).or(self.separator);
         let is_number = |cell: &str| {
             let name = cells::text(cell).unwrap_or_default();
             !name.is_empty() && self.options.role(name, None) == Role::Number

@@ -18,18 +18,16 @@ pub enum Role {
 
 /// Headings for card numbers, normalized by [`normalized`]: English, Germanic languages, French, Spanish, Portuguese,
 /// Italian, Slavic languages, Turkish, Chinese, Japanese, Korean.
-const PAN_HEADINGS: &str = "\
-    pan card paymentcard bankcard debitcard fullpan cardpan number cardnumber cardno cardnr cardnum ccnumber ccno ccnum ccnr creditcard creditcardnumber \
-    creditcardno creditcardnum debitcardnumber debitcardno paymentcardnumber bankcardnumber primaryaccountnumber \
-    numberofcard \
-    kartennummer kartennr kartennum kartenno kreditkartennummer kreditkartennr kreditkarte kaartnummer kaartnr \
-    creditcardnummer kortnummer kortnr kreditkortnummer kreditkortsnummer kortinnumero korttinumero \
-    numerodecarte numerodelacarte numerocarte numcarte nocarte nodecarte ndecarte ncarte numerodecartebancaire \
-    numerodecartedecredit cartebancaire \
-    numerodetarjeta numerodelatarjeta numerotarjeta numtarjeta nrotarjeta notarjeta ndetarjeta ntarjeta \
-    numerodetarjetadecredito numerodocartao numerodecartao numerocartao ncartao numerocarta numerodicarta \
-    numerodellacarta numerodellacartadicredito ncarta \
-    numerkarty nrkarty cislokarty kartnumarasi kartno номеркарты номеркартки 卡号 卡號 银行卡号 信用卡号 カード番号 クレジットカード番号 카드번호";
+const PAN_HEADINGS: &str = "pan card paymentcard bankcard debitcard fullpan cardpan number cardnumber cardno cardnr \
+     cardnum ccnumber ccno ccnum ccnr creditcard creditcardnumber creditcardno creditcardnum debitcardnumber \
+     debitcardno paymentcardnumber bankcardnumber primaryaccountnumber numberofcard kartennummer kartennr kartennum \
+     kartenno kreditkartennummer kreditkartennr kreditkarte kaartnummer kaartnr creditcardnummer kortnummer kortnr \
+     kreditkortnummer kreditkortsnummer kortinnumero korttinumero numerodecarte numerodelacarte numerocarte numcarte \
+     nocarte nodecarte ndecarte ncarte numerodecartebancaire numerodecartedecredit cartebancaire numerodetarjeta \
+     numerodelatarjeta numerotarjeta numtarjeta nrotarjeta notarjeta ndetarjeta ntarjeta numerodetarjetadecredito \
+     numerodocartao numerodecartao numerocartao ncartao numerocarta numerodicarta numerodellacarta \
+     numerodellacartadicredito ncarta numerkarty nrkarty cislokarty kartnumarasi kartno номеркарты номеркартки 卡号 卡號 \
+     银行卡号 信用卡号 カード番号 クレジットカード番号 카드번호";
 
 /// Words for "card", which exports also use for brand columns. The column's content decides.
 const CARD_HEADINGS: &str = "karte carte tarjeta cartao carta kaart kort kortti karta kart карта картка";
@@ -38,15 +36,14 @@ const CARD_HEADINGS: &str = "karte carte tarjeta cartao carta kaart kort kortti 
 const CUSTOMER_HEADINGS: &str = "customer kunde client klant kund cliente";
 
 /// Names that clearly mean a customer's number.
-const SUBJECT_HEADINGS: &str = "\
-    subject subjectid customerid customerno customernr customernum customernumber customerref customerreference \
-    shopperreference shopperref shopperid customerkey customercode custid custno clientid clientno clientnumber clientref clientcode userid memberid \
-    membernumber memberno cardholderid holderid personid kundennummer kundennr kundenid kundenno kdnr kndnr \
-    klantnummer klantnr klantid kundenummer kundnummer kundnr kundenr kundeid kundid asiakasnumero numeroclient \
-    numerodeclient numclient noclient ndeclient nclient idclient codeclient referenceclient refclient \
-    numerodecliente numerocliente ndecliente ncliente idcliente codigocliente codigodecliente codigodocliente \
-    numerodocliente codicecliente numeroklienta numerklienta nrklienta idklienta cislozakaznika musterino \
-    musterinumarasi номерклиента 客户编号 客户号 顧客番号 고객번호";
+const SUBJECT_HEADINGS: &str = "subject subjectid customerid customerno customernr customernum customernumber \
+     customerref customerreference shopperreference shopperref shopperid customerkey customercode custid custno \
+     clientid clientno clientnumber clientref clientcode userid memberid membernumber memberno cardholderid holderid \
+     personid kundennummer kundennr kundenid kundenno kdnr kndnr klantnummer klantnr klantid kundenummer kundnummer \
+     kundnr kundenr kundeid kundid asiakasnumero numeroclient numerodeclient numclient noclient ndeclient nclient \
+     idclient codeclient referenceclient refclient numerodecliente numerocliente ndecliente ncliente idcliente \
+     codigocliente codigodecliente codigodocliente numerodocliente codicecliente numeroklienta numerklienta \
+     nrklienta idklienta cislozakaznika musterino musterinumarasi номерклиента 客户编号 客户号 顧客番号 고객번호";
 
 /// Words that indicate data that must not be stored, whether alone or within a heading.
 const SECRET_WORDS: &str = "\

@@ -14,8 +14,8 @@ pub enum Value {
     Text(Zeroizing<String>),
     /// `null`.
     Null,
-    /// A number, a list, an object, true or false. Many programs keep numbers as doubles, which lose digits of a card number
-    /// (RFC 8259, section 6).
+    /// A number, a list, an object, true or false. Many programs keep numbers as doubles, which lose digits of a card
+    /// number (RFC 8259, section 6).
     Other,
 }
 

@@ -30,7 +30,9 @@ pub fn open_for_resume(path: &Path, heading: &str, last: Option<u64>) -> anyhow:
         .with_context(|| format!("cannot write {path_text}"))?;
     let mut text = Zeroizing::new(String::new());
     // An unrelated file may contain card numbers, so neither change it nor show its content.
-    let unrelated_file = || UsageError(format!("{path_text} does not belong to an import of this file into this domain; choose a new file"));
+    let unrelated_file = || {
+        UsageError(format!("{path_text} does not belong to an import of this file into this domain; choose a new file"))
+    };
     file.read_to_string(&mut text).map_err(|_| unrelated_file())?;
     let Some(lines) = text.strip_prefix(heading) else {
         // An import that failed immediately leaves only a heading. The next import may reuse the file with other

@@ -211,7 +211,9 @@ impl RowParser {
         let subject = match (subject, Subject::parse(subject)) {
             ("", _) => None,
             (_, Ok(subject)) => Some(subject),
-            (text, Err(_)) => return Ok(ParsedLine::Rejected(LineError::Subject { place, kind: cells::classify(text) })),
+            (text, Err(_)) => {
+                return Ok(ParsedLine::Rejected(LineError::Subject { place, kind: cells::classify(text) }));
+            }
         };
         Ok(self.card(read, subject))
     }
@@ -294,7 +296,9 @@ impl RowParser {
                 ParsedLine::Rejected(LineError::SubjectFraction)
             }
             PanCell::Truncated => ParsedLine::Rejected(LineError::Truncated),
-            PanCell::Card(pan) if self.has_truncation && cells::may_be_truncated(&pan) => ParsedLine::Rejected(LineError::Truncated),
+            PanCell::Card(pan) if self.has_truncation && cells::may_be_truncated(&pan) => {
+                ParsedLine::Rejected(LineError::Truncated)
+            }
             number => ParsedLine::Card(Card { number, subject }),
         }
     }

@@ -1,9 +1,9 @@
 //! The first pass over a file, before anything is sent: finds its columns, counts their contents, and looks for signs
 //! that a column is misread.
 
-use super::cells::{CellKind, PanCell, looks_truncated, may_be_truncated, classify};
+use super::cells::{CellKind, PanCell, classify, looks_truncated, may_be_truncated};
 use super::columns::{ColumnOptions, in_line, option};
-use super::layout::{Layout, HeaderScanner};
+use super::layout::{HeaderScanner, Layout};
 use super::lines::{Encoding, Line, Lines};
 use super::rows::{LineError, ParsedLine, RowParser, object_in};
 use crate::output::UsageError;
@@ -128,7 +128,8 @@ impl CellKindCounts {
         let all = [
             (
                 codes,
-                "contains only numbers of up to four digits, like verification codes, which must not be stored: remove it from the file",
+                "contains only numbers of up to four digits, like verification codes, which must not be stored: \
+                 remove it from the file",
             ),
             (expiries, "appears to contain expiry dates: skip it with --ignore-column 2"),
             (brands, "contains card brands: skip it with --ignore-column 2"),
@@ -235,14 +236,18 @@ impl LineStats {
         let (name, place) = parser.subject();
         if let Some(lines) = self.placeholders.to_text() {
             return Err(UsageError(format!(
-                "{lines}: the customer ID is a placeholder such as `NULL` or `-`. All these cards would belong to one customer, and be deleted together: leave such cells empty, or skip the column with {}",
+                "{lines}: the customer ID is a placeholder such as `NULL` or `-`. All these cards would belong to \
+                 one customer, and be deleted together: leave such cells empty, or skip the column with {}",
                 option("ignore", name, place)
             )));
         }
-        let are_truncated = self.truncated_subjects.count * 2 > self.long_subjects && (self.is_certain || self.truncated_subjects.count > 1);
+        let are_truncated = self.truncated_subjects.count * 2 > self.long_subjects
+            && (self.is_certain || self.truncated_subjects.count > 1);
         match self.truncated_subjects.to_text().filter(|_| are_truncated && parser.options.subject_column.is_none()) {
             Some(lines) => Err(UsageError(format!(
-                "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the rest with 0, so different customers get the same ID. Format the column as text in the original data, and export it again. If the IDs are correct, pass {}",
+                "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the \
+                 rest with 0, so different customers get the same ID. Format the column as text in the original \
+                 data, and export it again. If the IDs are correct, pass {}",
                 option("subject", name, place)
             ))),
             None => Ok(()),
@@ -269,12 +274,14 @@ impl LineStats {
             self.first_rejected.splice(0..0, above.into_iter().map(|line| (line, LineError::NoCard.to_string())));
         }
         if let Some(first) = self.first_truncated {
-            let (truncated, good) = (self.truncated + self.maybe_truncated, self.cards - self.invalid_pans - self.maybe_truncated);
+            let (truncated, good) =
+                (self.truncated + self.maybe_truncated, self.cards - self.invalid_pans - self.maybe_truncated);
             if truncated > good {
                 let more = if truncated == 1 { String::new() } else { format!(" and {} more", truncated - 1) };
                 return Err(UsageError(format!(
-                    "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 digits and replaces the rest with 0, so they cannot be recovered from this file. Format the column as text in the original data, and export it \
-                     again"
+                    "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 digits and \
+                     replaces the rest with 0, so they cannot be recovered from this file. Format the column as text \
+                     in the original data, and export it again"
                 )));
             }
             self.cards -= self.maybe_truncated;

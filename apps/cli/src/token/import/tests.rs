@@ -2,7 +2,7 @@
 
 use super::rows::ParsedLine;
 use super::*;
-use tally_fuzz::{Budget, Target, Verdict, driver};
+use tally_fuzz::{Budget, Target, Verdict, run_target};
 
 /// A row that is sent: its line number, card number and subject.
 type SentRow = (u64, String, Option<String>);
@@ -192,9 +192,11 @@ fn data_that_must_not_be_stored_is_rejected_regardless_of_options() {
             format!("{{\"pan\":\"{VISA}\",\"{name}\":\"408\"}}\n"),
             format!("{{\"pan\":\"{VISA}\"}}\n{{\"pan\":\"{VISA}\",\"{name}\":408}}\n"),
         ] {
-            for options in
-                [ColumnOptions::default(), column_options(None, Some(name), &[]), column_options(None, None, &[name, "1", "2"])]
-            {
+            for options in [
+                ColumnOptions::default(),
+                column_options(None, Some(name), &[]),
+                column_options(None, None, &[name, "1", "2"]),
+            ] {
                 let why = read_as(text.as_bytes(), &options).unwrap_err();
                 assert!(
                     why.contains("must not be stored") && !why.contains("408") && !why.contains(VISA),
@@ -342,7 +344,10 @@ fn headings_that_may_mean_names_are_resolved_by_column_content() {
     }
     let text = format!("Customer,Card\nSmith,{VISA}\n");
     let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
-    assert!(why.contains("contains personal names") && why.contains("--ignore-column Customer") && !why.contains("Smith"), "{why}");
+    assert!(
+        why.contains("contains personal names") && why.contains("--ignore-column Customer") && !why.contains("Smith"),
+        "{why}"
+    );
     assert_eq!(read_as(text.as_bytes(), &column_options(None, Some("Customer"), &[])).unwrap().0.len(), 1);
 }
 

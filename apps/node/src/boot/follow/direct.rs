@@ -87,8 +87,10 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
     let service = tower::service_fn(move |call: Request<Body>| {
         let (view, replica, poller) = (view.borrow().clone(), replica.clone(), service_poller.clone());
         async move {
-            let response =
-                tokio::time::timeout(deadline::from_headers(call.headers()), handle_call(view, &replica, &poller, call));
+            let response = tokio::time::timeout(
+                deadline::from_headers(call.headers()),
+                handle_call(view, &replica, &poller, call),
+            );
             let response = response.await.unwrap_or(Err(Reason::Deadline.into()));
             Ok::<_, Infallible>(response.unwrap_or_else(|refusal| status(&refusal).into_http()))
         }
@@ -102,12 +104,18 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
             next = connections.next() => Some((next?, (connections, ended))),
         }
     });
-    tokio::spawn(bounded_server().layer(CertExpiryLayer).serve_with_incoming_shutdown(service, connections, std::future::pending()));
+    tokio::spawn(bounded_server().layer(CertExpiryLayer).serve_with_incoming_shutdown(
+        service,
+        connections,
+        std::future::pending(),
+    ));
     let (mut owner, mut last_fault) = (poller.owner(), None);
     loop {
         let (now, previous, parts) = (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
         let refreshed = match now {
-            Some((term, at)) => tokio::task::spawn_blocking(move || refresh_view(&parts, term, &at.grpc, previous)).await.ok(),
+            Some((term, at)) => {
+                tokio::task::spawn_blocking(move || refresh_view(&parts, term, &at.grpc, previous)).await.ok()
+            }
             None => None,
         };
         let fault = refreshed.as_ref().and_then(|refreshed| refreshed.as_ref().err()).map(|error| format!("{error:#}"));
@@ -121,7 +129,12 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
 }
 
 /// Returns the previous view, or a new one if the owner or revision has changed.
-fn refresh_view(parts: &FollowerParts, term: Term, address: &str, previous: Option<Arc<View>>) -> anyhow::Result<Arc<View>> {
+fn refresh_view(
+    parts: &FollowerParts,
+    term: Term,
+    address: &str,
+    previous: Option<Arc<View>>,
+) -> anyhow::Result<Arc<View>> {
     let FollowerParts { config, replica, hsm, tls } = parts;
     // Read the revision first. If the store changes meanwhile, the view carries an outdated revision and is not used.
     let revision = replica.store.revision()?;
@@ -138,8 +151,13 @@ fn refresh_view(parts: &FollowerParts, term: Term, address: &str, previous: Opti
     let owner = Arc::new(OwnerLink::new(own, address, &roster, tls, replica.key.clone())?);
     let mut local = None;
     if replica.store.schema()? == SCHEMA {
-        let node =
-            Arc::new(boot::build_follower(parts.config.clone(), replica, (hsm, tls), bundle, (owner.clone(), revision))?);
+        let node = Arc::new(boot::build_follower(
+            parts.config.clone(),
+            replica,
+            (hsm, tls),
+            bundle,
+            (owner.clone(), revision),
+        )?);
         let limit = PEER_MESSAGE_MAX_BYTES;
         let routes = Routes::new(api::signing(node.clone(), limit))
             .add_service(api::key(node.clone(), limit))
@@ -158,7 +176,8 @@ async fn handle_call(
     call: Request<Body>,
 ) -> Result<Response<Body>, Refusal> {
     let no_owner = || {
-        Refusal::new(Reason::Storage).with("detail", "this replica cannot reach the node's owner replica; retry the request")
+        Refusal::new(Reason::Storage)
+            .with("detail", "this replica cannot reach the node's owner replica; retry the request")
     };
     let view = view.ok_or_else(no_owner)?;
     let caller = call.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);

@@ -4,7 +4,7 @@ use super::Listeners;
 use anyhow::Context as _;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
-use tally_replica::{Follower, FollowerState, Ownership, ReplicaError, PollOutcome};
+use tally_replica::{Follower, FollowerState, Ownership, PollOutcome, ReplicaError};
 use tally_store::replica::Term;
 use tokio::sync::{oneshot, watch};
 
@@ -94,7 +94,9 @@ fn follow(
             }
             FollowerState::CaughtUp(holder) => format!("follows {}", holder.address),
             FollowerState::Vacant => "there is no owner".into(),
-            FollowerState::OtherReplicaAhead(replica) => ReplicaError::ReplicaAhead { replica: replica.clone() }.to_string(),
+            FollowerState::OtherReplicaAhead(replica) => {
+                ReplicaError::ReplicaAhead { replica: replica.clone() }.to_string()
+            }
             FollowerState::TooOld => ReplicaError::TooOld.to_string(),
         };
         if matches!(following, FollowerState::CaughtUp(_)) {

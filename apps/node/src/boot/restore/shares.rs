@@ -1,7 +1,7 @@
 //! Restores threshold keys. The backup directory is untrusted. The roster authenticates the quorum certificate, the
 //! certificate authenticates the key record, and the record authenticates the share.
 
-use super::{RestoreReport, RestoreContext, create_sealing_key};
+use super::{RestoreContext, RestoreReport, create_sealing_key};
 use crate::disk::commit;
 use crate::node::backups::StoredBackup;
 use crate::node::keys::ShareError;
@@ -14,10 +14,10 @@ use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, WriteBatch, Write};
+use tally_domain::ports::store::{EpochWrite, Write, WriteBatch};
 use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
-use tally_recovery::{Kind, Decryptor as _, RecoveryError, share};
+use tally_recovery::{Decryptor as _, Kind, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.
 type Files<'a> = [(&'a StoredBackup, &'a KeyRecord)];
@@ -83,12 +83,17 @@ async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>
 
 const RETIRED: &str = "it was retired or destroyed, and is not restored";
 
-const NO_CERTIFICATE: &str = "the backup directory has its share but no quorum certificate. Copy `certificate.*` from another node's backup directory. If no node has one, the key never became active: remove the share's file";
+const NO_CERTIFICATE: &str = "the backup directory has its share but no quorum certificate. Copy `certificate.*` \
+     from another node's backup directory. If no node has one, the key never became active: remove the share's file";
 
 /// Verifies the quorum certificate of each retirement or destruction. Otherwise a forged file could prevent a key from
 /// being restored.
-fn verify_retirements(RestoreContext { node, backup_dir, .. }: &RestoreContext, files: &Files<'_>) -> anyhow::Result<()> {
-    for (StoredBackup { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::Retirement) {
+fn verify_retirements(
+    RestoreContext { node, backup_dir, .. }: &RestoreContext,
+    files: &Files<'_>,
+) -> anyhow::Result<()> {
+    for (StoredBackup { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::Retirement)
+    {
         let certificate: RetirementCertificate = share::certificate(&backup_dir.read(file)?)?;
         let vote = node.bundle().roster().verify_with_history(|roster| certificate.verify(roster));
         ensure!(
@@ -101,14 +106,19 @@ fn verify_retirements(RestoreContext { node, backup_dir, .. }: &RestoreContext, 
 
 /// Returns the write that abandons an older epoch, left by an earlier restore from a stale copy. A share that can still
 /// sign is never replaced, because only votes prove that the key has switched epochs.
-async fn abandon_older_epoch(node: &Node, record: &KeyRecord, holders: &KeyCertificate) -> anyhow::Result<Option<Write>> {
+async fn abandon_older_epoch(
+    node: &Node,
+    record: &KeyRecord,
+    holders: &KeyCertificate,
+) -> anyhow::Result<Option<Write>> {
     let Some(older) = node.keys.get(&record.name).filter(|held| held.record.epoch < record.epoch) else {
         return Ok(None);
     };
     let present = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
     ensure!(
         matches!(present, Err(ShareError::FromBackup | ShareError::Missing)),
-        "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then restore again",
+        "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then \
+         restore again",
         older.record.epoch.0
     );
     let certificate = EpochCertificate { holders: holders.clone(), votes: Vec::new() }.encode_to_vec();
@@ -161,7 +171,9 @@ fn decrypt_share(context: &RestoreContext, files: &Files<'_>, record: &KeyRecord
     let (key, me) = (record.name.clone(), node.name());
     let Some(party) = record.party(me) else { return Ok(None) };
     let own = || files.iter().filter(|(stored, _)| stored.label.kind == Kind::Share && stored.label.node == *me);
-    let matching = own().filter(|(_, file_record)| *file_record == record).max_by_key(|(stored, _)| stored.recovery_key == grant.id());
+    let matching = own()
+        .filter(|(_, file_record)| *file_record == record)
+        .max_by_key(|(stored, _)| stored.recovery_key == grant.id());
     let Some((stored, _)) = matching else {
         match own().map(|(_, file_record)| file_record.epoch).filter(|epoch| *epoch < record.epoch).max() {
             Some(found) => bail!(RecoveryError::OlderEpoch { key, found: found.0, current: record.epoch.0 }),

@@ -1,7 +1,7 @@
 //! Background work on key epochs: catches up with peers, discards the shares of an abandoned change, destroys old
 //! sealing keys and copies request IDs. Outstanding work is read from the store, so it survives a restart.
 
-use super::{request_ids, repair};
+use super::{repair, request_ids};
 use crate::disk::commit;
 use crate::node::{Node, now};
 use crate::peers::epochs;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::hsm::{HsmError, SealingKeyId};
-use tally_domain::ports::store::{EpochRow, EpochState, EpochWrite, WriteBatch, UNTIL_COPIED, Write};
+use tally_domain::ports::store::{EpochRow, EpochState, EpochWrite, UNTIL_COPIED, Write, WriteBatch};
 use tally_domain::{Epoch, KeyName, Quorum, Refusal};
 use tokio::task::JoinHandle;
 

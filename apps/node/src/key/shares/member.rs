@@ -5,12 +5,12 @@ use super::{Change, Permit, admit, cleanup, repair};
 use crate::approval::cancel;
 use crate::bundle;
 use crate::disk::commit;
-use crate::pipeline::{self, Request, Work as _};
 use crate::net::links::CALL_TIMEOUT;
 use crate::node::epochs::VotedChange;
 use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
+use crate::pipeline::{self, Request, Work as _};
 use crate::sign::drive::{FailedSession, drive};
 use crate::timings::timings;
 use crate::wire;
@@ -24,8 +24,8 @@ use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::shares::check_epoch;
 use tally_signer::shares::plan::{Proposal, Report};
-use tally_signer::shares::session::{PreparedRecord, SharesSession, SharesInputs};
-use tally_signer::shares::switch::{SignedEpochVote, CertifiedEpoch};
+use tally_signer::shares::session::{PreparedRecord, SharesInputs, SharesSession};
+use tally_signer::shares::switch::{CertifiedEpoch, SignedEpochVote};
 use tokio::sync::OwnedMutexGuard;
 use tracing::Instrument as _;
 
@@ -119,7 +119,11 @@ async fn check_no_competing_change(node: &Arc<Node>, permit: &Permit) -> Result<
     if is_in_progress { Err(Refusal::new(Reason::KeyChanging).with("leader", leader.as_str())) } else { Ok(()) }
 }
 
-async fn admit_forwarded(node: &Arc<Node>, leader: &NodeName, forwarded: Option<v1::PassedOrder>) -> Result<Permit, Refusal> {
+async fn admit_forwarded(
+    node: &Arc<Node>,
+    leader: &NodeName,
+    forwarded: Option<v1::PassedOrder>,
+) -> Result<Permit, Refusal> {
     let forwarded = forwarded.unwrap_or_default();
     bundle::leader_bundle::check(node, leader, &forwarded.bundle_digest).await?;
     let (mut request, _guard) = Request::from_leader(node, leader.clone(), forwarded.intent).await?;

@@ -22,7 +22,11 @@ pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) ->
     );
     consent::record(config, &subject(key, node), "")?;
     let scope = key.map_or_else(|| "every key".into(), |key| format!("key {key}, once"));
-    Ok(format!("for the next {} days, {} will help to repair {node}'s share of {scope}", consent::VALID_DAYS, config.name))
+    Ok(format!(
+        "for the next {} days, {} will help to repair {node}'s share of {scope}",
+        consent::VALID_DAYS,
+        config.name
+    ))
 }
 
 /// Withdraws the consent given by [`accept_repair`].

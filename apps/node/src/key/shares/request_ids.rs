@@ -10,7 +10,9 @@ use futures_util::stream::FuturesUnordered;
 use std::sync::Arc;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{EpochWrite, StateSyncWrite, RequestState, ReserveId, WriteBatch, UNTIL_COPIED, Write};
+use tally_domain::ports::store::{
+    EpochWrite, RequestState, ReserveId, StateSyncWrite, UNTIL_COPIED, Write, WriteBatch,
+};
 use tally_domain::{Action, ClientId, Digest, Epoch, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, quorum};
 use tally_proto::v1;
 
@@ -80,7 +82,8 @@ pub(super) async fn copy(node: Arc<Node>, former: KeyRecord) {
     let holders = former.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
     let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&node, holder, &former)).collect();
     // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
-    let new = former.participants.iter().filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some()).count();
+    let new =
+        former.participants.iter().filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some()).count();
     let needed = (former.blocking_set() + new).min(copies.len());
     let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
     if done == needed
@@ -124,7 +127,9 @@ fn write_for(node: &Node, id: &v1::TakenId, former: &KeyRecord, is_synced: bool)
         return Ok(None);
     }
     match node.store.request(tenant, &request)?.map(|row| row.state) {
-        None if !is_synced => return Ok(Some(Write::ReserveId(reservation_in(id, former).ok_or(Reason::ProtocolViolation)?))),
+        None if !is_synced => {
+            return Ok(Some(Write::ReserveId(reservation_in(id, former).ok_or(Reason::ProtocolViolation)?)));
+        }
         None => {}
         // Another intent may replace this row, now or after its next denial, and the ID would then look unused. A row
         // that has been pending approval is never replaced.

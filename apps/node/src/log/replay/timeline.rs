@@ -6,7 +6,7 @@ use crate::node::Node;
 use std::collections::{BTreeSet, HashMap};
 use tally_audit::event::Verdict;
 use tally_domain::approval;
-use tally_domain::{Approval, Digest, ApproverName, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, ApproverName, Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
 /// A decision that can be compared.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,7 +105,11 @@ impl Timeline {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn collect_timelines(node: &Node, since: UnixMillis, end: u64) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
+pub fn collect_timelines(
+    node: &Node,
+    since: UnixMillis,
+    end: u64,
+) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
     let mut all: HashMap<(Tenant, RequestId), Timeline> = HashMap::new();
     scan_requests(node, since, end, |RequestEntry { index, tenant, request, event, .. }| {
         let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {

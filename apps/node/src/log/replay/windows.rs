@@ -4,7 +4,7 @@
 use std::collections::{HashMap, VecDeque};
 use tally_audit::event::BucketSnapshot;
 use tally_domain::reservation::{Claimant, horizon_ms};
-use tally_domain::{Charge, Digest, BucketId, UnixMillis};
+use tally_domain::{BucketId, Charge, Digest, UnixMillis};
 
 /// All limit buckets that were charged.
 #[derive(Debug, Default)]
@@ -23,7 +23,10 @@ impl Windows {
     /// Returns the usage of the charged buckets at `at`, and the time at which each exhausted one has budget again.
     /// Calls must come in log order.
     pub fn usage(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) -> Vec<BucketSnapshot> {
-        charges.iter().map(|charge| self.0.entry(charge.bucket).or_default().usage(charge, by.exclusion_key, at)).collect()
+        charges
+            .iter()
+            .map(|charge| self.0.entry(charge.bucket).or_default().usage(charge, by.exclusion_key, at))
+            .collect()
     }
 
     /// Charges the limit buckets.

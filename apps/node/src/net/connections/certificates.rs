@@ -69,7 +69,9 @@ mod tests {
     fn certificate_is_tracked_while_in_use_or_most_recently_presented() {
         let certificates = Certificates::default();
         let until = |expiry| Caller::for_tests("key", false).with_expiry(UnixMillis(expiry));
-        let expiry = || certificates.earliest_expiries(|_| Some(())).into_iter().map(|((), expiry)| expiry.0).collect::<Vec<_>>();
+        let expiry = || {
+            certificates.earliest_expiries(|_| Some(())).into_iter().map(|((), expiry)| expiry.0).collect::<Vec<_>>()
+        };
         certificates.on_connect(&until(10));
         certificates.on_connect(&until(10));
         certificates.on_connect(&until(90));

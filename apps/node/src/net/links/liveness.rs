@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn timeout_grows_with_peer_latency_and_decays() {
         let now = Instant::now();
-        let timeout = |slowest, age| ProbeState { last_response: Some(now), slowest, probe_sent_at: None }.timeout(now + age);
+        let timeout =
+            |slowest, age| ProbeState { last_response: Some(now), slowest, probe_sent_at: None }.timeout(now + age);
         assert_eq!(timeout(Duration::from_millis(20), Duration::ZERO), timings().liveness_min);
         assert_eq!(timeout(Duration::from_secs(1), Duration::ZERO), Duration::from_secs(3));
         assert_eq!(timeout(Duration::from_secs(60), Duration::ZERO), timings().liveness_max);

@@ -1,10 +1,10 @@
 //! An adaptive concurrency limit that admits just enough calls to keep the processors busy. More calls would raise the
 //! latency of every signature without raising throughput.
 //!
-//! A CPU burst is one stretch of computation of a session. The load signal is the time that bursts wait for a processor,
-//! relative to the time that they run. For any kind of key, it depends only on CPU load, and not on slow peers or
-//! disks. As in congestion control (RFC 5681), the limit grows by one while there is spare capacity and otherwise
-//! shrinks by a fraction.
+//! A CPU burst is one stretch of computation of a session. The load signal is the time that bursts wait for a
+//! processor, relative to the time that they run. For any kind of key, it depends only on CPU load, and not on slow
+//! peers or disks. As in congestion control (RFC 5681), the limit grows by one while there is spare capacity and
+//! otherwise shrinks by a fraction.
 
 use crate::net::cpu_burst::BurstTiming;
 use std::time::{Duration, Instant};
@@ -19,7 +19,8 @@ const WORK_MIN: usize = 1;
 /// CPU bursts between two adjustments of the limit, which is about eight signatures.
 const BURSTS_PER_PERIOD: u32 = 64;
 
-/// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no CPU bursts.
+/// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no CPU
+/// bursts.
 const PERIOD_MAX: Duration = Duration::from_millis(500);
 
 /// The concurrency limit and the measurements that determine it.

@@ -177,7 +177,8 @@ impl State {
     /// Gives a slot, if there is one for any waiting client, to the client whose turn it is.
     fn next(&mut self) -> Option<(oneshot::Sender<WorkSlot>, String)> {
         self.clients.retain(|_, client| client.prune());
-        let waiting = self.clients.iter().filter(|(name, client)| !client.waiting.is_empty() && self.has_capacity(name));
+        let waiting =
+            self.clients.iter().filter(|(name, client)| !client.waiting.is_empty() && self.has_capacity(name));
         let name =
             waiting.min_by_key(|(_, client)| (client.working, client.last_granted)).map(|(name, _)| name.clone())?;
         let sender = self.clients.get_mut(&name)?.waiting.pop_front()?;

@@ -26,7 +26,8 @@ impl CertExpiry {
         provider: &Arc<CryptoProvider>,
     ) -> Self {
         let expiry = |certificate: &CertificateDer<'_>| caller::expires_at(certificate);
-        let issuer_expiry = authorities.iter().filter(|one| is_issued_by(chain, one, provider)).filter_map(expiry).max();
+        let issuer_expiry =
+            authorities.iter().filter(|one| is_issued_by(chain, one, provider)).filter_map(expiry).max();
         Self {
             own: chain.iter().filter_map(expiry).min().unwrap_or(UnixMillis(0)),
             // If none has certified the chain, the chain is not valid now, which is reported elsewhere.
@@ -35,7 +36,11 @@ impl CertExpiry {
     }
 }
 
-fn is_issued_by(chain: &[CertificateDer<'_>], authority: &CertificateDer<'static>, provider: &Arc<CryptoProvider>) -> bool {
+fn is_issued_by(
+    chain: &[CertificateDer<'_>],
+    authority: &CertificateDer<'static>,
+    provider: &Arc<CryptoProvider>,
+) -> bool {
     let mut root = RootCertStore::empty();
     let added = root.add(authority.clone()).is_ok();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root), provider.clone()).build();

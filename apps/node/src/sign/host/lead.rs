@@ -11,8 +11,8 @@ use crate::request::decisions;
 use crate::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
 use crate::sign::messages;
 use crate::sign::pending_checks::MarkedSlot;
-use crate::timings::timings;
 use crate::telemetry::stages::StageTimer;
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use std::time::Duration;
@@ -22,15 +22,15 @@ use tally_domain::ports::store::{EpochState, WriteBatch};
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
 use tally_proto::v1;
-use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
-use tally_signer::reservations::BudgetSearch;
+use tally_signer::admit::{Permit, SignRequest, VerifiedIntent};
 use tally_signer::host::SessionKey;
 use tally_signer::lead::{Audience, LeaderHost};
 use tally_signer::member::{Proposal, ProposalResponse, Reports};
-use tally_signer::presign::{self, PresignParams, PresignHost};
+use tally_signer::presign::{self, PresignHost, PresignParams};
+use tally_signer::reservations::BudgetSearch;
 use tally_signer::result::SignResult;
 use tally_signer::session::FailedSession;
-use tally_signer::sign_session::{SignSession, SignInputs};
+use tally_signer::sign_session::{SignInputs, SignSession};
 
 impl LeaderHost for NodeHost {
     type Stage = StageTimer;
@@ -60,7 +60,13 @@ impl LeaderHost for NodeHost {
         commit(&self.node, WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: entries }).await
     }
 
-    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, search: &BudgetSearch, refusal: Refusal) -> Refusal {
+    async fn log_budget_exhausted(
+        &self,
+        permit: &Permit,
+        origin: &Origin,
+        search: &BudgetSearch,
+        refusal: Refusal,
+    ) -> Refusal {
         let usage = limits::usage::after_refusal(&self.node, &permit.claimant(), permit.charges(), search, &refusal);
         decisions::log_refusal_with_usage(&self.node, permit.subject().verified(), origin.clone(), refusal, usage).await
     }
@@ -93,14 +99,18 @@ impl LeaderHost for NodeHost {
     }
 
     async fn probe(&self, peers: &[NodeName]) {
-        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, send_heartbeat(&self.node, peer)))).await;
+        join_all(
+            peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, send_heartbeat(&self.node, peer))),
+        )
+        .await;
     }
 
     async fn request_reports(&self, peers: &[NodeName], opened: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
         let epoch = self.node.keys.get(&opened.intent().key).map_or(0, |held| held.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_out(opened.envelope())), epoch };
-            let mut response = self.node.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
+            let mut response =
+                self.node.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
             self.node.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));
             Ok(messages::reports_in(peer, response))
         }))
@@ -115,8 +125,11 @@ impl LeaderHost for NodeHost {
     ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
             let request = messages::proposal_out(&self.node, permit, proposal);
-            let response = self.node.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
-            if response.as_ref().is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
+            let response =
+                self.node.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
+            if response
+                .as_ref()
+                .is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
             {
                 epochs::catch_up(&self.node, vec![peer.clone()], &permit.subject().intent().key).await;
             }
@@ -172,7 +185,11 @@ impl PresignHost for NodeHost {
             count: u32::try_from(params.count).unwrap_or(u32::MAX),
         };
         join_all(peers.iter().map(|peer| async move {
-            self.node.peers.call_with_probe(peer, |mut p| async move { p.presign(request.clone()).await }).await.map(drop)
+            self.node
+                .peers
+                .call_with_probe(peer, |mut p| async move { p.presign(request.clone()).await })
+                .await
+                .map(drop)
         }))
         .await
     }

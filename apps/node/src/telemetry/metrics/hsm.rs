@@ -7,8 +7,9 @@ use std::time::Instant;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    BackupHsm, DataKey, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId, GeneratedKek, KeyCheckValue,
-    ObjectId, PlainRow, RecoverableKey, RowCiphertext, SealParams, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
+    BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId,
+    KeyCheckValue, ObjectId, PlainRow, RecoverableKey, RowCiphertext, SealParams, SealedRow, SealingKeyId, StrictKey,
+    VaultHsm, VaultKey,
 };
 use tally_domain::token::Fingerprint;
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};

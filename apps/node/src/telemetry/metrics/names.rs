@@ -1,4 +1,5 @@
-//! Every metric of a node: the one place that dashboards, alert rules and `docs/reference/metrics.md` take their names from.
+//! Every metric of a node: the one place that dashboards, alert rules and `docs/reference/metrics.md` take their names
+//! from.
 
 /// A metric's kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +19,8 @@ pub struct Metric {
     pub name: &'static str,
     /// The metric's kind.
     pub kind: Kind,
-    /// Its labels. Their values come from closed lists, from the roster or from the bundle, never from what a caller sends.
+    /// Its labels. Their values come from closed lists, from the roster or from the bundle, never from what a caller
+    /// sends.
     pub labels: &'static [&'static str],
     /// Help text for people.
     pub help: &'static str,
@@ -58,7 +60,8 @@ table! {
     STAGE_SECONDS = seconds("tally_stage_seconds", &["session", "stage"], "Duration of each stage of signing and key generation.");
     COMMIT_SECONDS = seconds("tally_commit_seconds", &[], "Time to make a write batch durable, including the wait for the writer.");
     SIGNATURES = counter("tally_signatures_total", &["part"], "Signatures that this node led (`led`), took part in (`took`) or was notified of (`heard`).");
-    LAST_SIGNATURE = gauge("tally_last_signature_timestamp_seconds", &[], "Time at which this node last learned of a new signature. 0 if there was none since its start or in the 8,192 audit log entries before it.");
+    LAST_SIGNATURE = gauge("tally_last_signature_timestamp_seconds", &[], "Time at which this node last learned of a new signature. 0 if there was none since its start or in the \
+         8,192 audit log entries before it.");
     REFUSALS = counter("tally_refusals_total", &["reason", "rule", "from"], "Requests denied after a decision, by reason and by the deciding rule or limit.");
     SESSION_FAILURES = counter("tally_session_failures_total", &["session", "reason"], "Sessions that ended without a result.");
     BLAME = counter("tally_blame_total", &["peer"], "Failed sessions that this node attributes to the peer.");
@@ -75,10 +78,12 @@ table! {
     RECOVERING = gauge("tally_recovering", &[], "1 if peers have fenced this node.");
     SYNCING = gauge("tally_learning", &[], "1 while this node is a new machine in state sync and does not vote yet.");
     BANS = gauge("tally_bans", &[], "Bans in force at this node. Each applies to one peer and one key.");
-    INTERRUPTED = gauge("tally_interrupted_checks", &["peer"], "Interrupted checks of the peer's messages since a key last got new shares, for the key with the highest count. At 16 the peer is blocked for that key.");
+    INTERRUPTED = gauge("tally_interrupted_checks", &["peer"], "Interrupted checks of the peer's messages since a \
+         key last got new shares, for the key with the highest count. At 16 the peer is blocked for that key.");
     FREEZES = gauge("tally_freezes", &[], "Freezes in force at this node.");
     KEYS = gauge("tally_keys", &[], "Keys known to this node.");
-    KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by available signers: `all` share holders, enough with some to `spare`, the `last` that suffice, or `none` (the key cannot sign).");
+    KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by available signers: `all` share \
+         holders, enough with some to `spare`, the `last` that suffice, or `none` (the key cannot sign).");
     SHARES_LOST = gauge("tally_shares_lost", &["node"], "Key shares that a node reports as lost.");
     BACKUPS_MISSING = gauge("tally_backups_missing", &[], "Shares and keys of this node that need a backup and have none.");
     HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Length of the period for which changes to KEKs and cards may be missing from the HSM key backup.");
@@ -89,7 +94,8 @@ table! {
     DRILL_PASSED = gauge("tally_drill_passed_timestamp_seconds", &[], "Time at which a recovery drill last passed with the current recovery key. 0 if none has passed.");
     DRILL_FAILED = gauge("tally_drill_failed", &[], "1 if the last recovery drill failed or is unfinished.");
     BACKUPS_NEEDED = gauge("tally_backups_needed", &[], "Shares and keys that this node holds and must back up.");
-    CERTIFICATE_EXPIRY = gauge("tally_certificate_end_timestamp_seconds", &["whose"], "Earliest certificate expiry for this `node`, its `authority`, a `peer` or a `client`. 0 if no certificate has been seen.");
+    CERTIFICATE_EXPIRY = gauge("tally_certificate_end_timestamp_seconds", &["whose"], "Earliest certificate expiry for this `node`, its `authority`, a `peer` or a `client`. 0 if no certificate \
+         has been seen.");
     LOG_ENTRIES = gauge("tally_log_leaves", &[], "Number of audit log entries.");
     LOG_GROWTH = counter("tally_log_leaves_total", &[], "Number of audit log entries, as a counter for computing rates.");
     BUNDLE = gauge("tally_bundle_version", &[], "Version of the active policy bundle.");

@@ -2,16 +2,16 @@
 
 use super::{find, lifecycle_of};
 use crate::hsm_backup;
-use crate::pipeline::{Reply, RunningRequest};
 use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, now};
+use crate::pipeline::{Reply, RunningRequest};
 use crate::vault::issue::{Card, Issuance, IssueOutcome};
 use crate::vault::{self, DecryptedRow};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::ports::store::Write;
 use tally_domain::ports::store::tokens::{TokenRow, VaultWrite};
-use tally_domain::token::{StoredState, CardToken};
+use tally_domain::token::{CardToken, StoredState};
 use tally_domain::{Reason, Refusal, Subject};
 use tally_proto::v1;
 use tally_signer::request::ClearedPermit;
@@ -172,7 +172,12 @@ impl Worker<'_> {
         self.record(Some(shred), TokenOutcome { tokens, rows, refused: 0, created: None }, result).await
     }
 
-    async fn record(&self, write: Option<VaultWrite>, outcome: TokenOutcome, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+    async fn record(
+        &self,
+        write: Option<VaultWrite>,
+        outcome: TokenOutcome,
+        result: Option<Vec<u8>>,
+    ) -> Result<(), Refusal> {
         let writes = write.into_iter().map(Write::Vault).collect();
         self.running.record(self.started.batch(writes, outcome, result, &self.node.boot, now())).await
     }

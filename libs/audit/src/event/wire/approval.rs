@@ -1,7 +1,7 @@
 //! The protobuf form of a request that is pending approval.
 
 use super::{digest, node, request_id, tenant};
-use crate::event::{BadLogEntry, ApprovalPending};
+use crate::event::{ApprovalPending, BadLogEntry};
 use tally_domain::UnixMillis;
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -2,7 +2,7 @@
 //! is encoded identically in every release.
 
 use super::fields::{digest, key, request_id, tenant};
-use crate::event::{BadLogEntry, LoggedSignature, EventBody};
+use crate::event::{BadLogEntry, EventBody, LoggedSignature};
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, Digest, KeyName, RequestId, Tenant};
 

@@ -3,7 +3,7 @@
 use super::digest;
 use super::verdict::Verdict_;
 use crate::event::{BadLogEntry, BucketSnapshot};
-use tally_domain::{LimitId, BucketId, UnixMillis};
+use tally_domain::{BucketId, LimitId, UnixMillis};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DecidedBody {

@@ -41,7 +41,11 @@ pub(super) struct TokensUsedBody {
 
 impl From<&DomainChanged> for DomainChangedBody {
     fn from(c: &DomainChanged) -> Self {
-        Self { cause: c.cause.as_ref().map(Into::into), domain: c.domain.as_str().into(), description: c.description.clone() }
+        Self {
+            cause: c.cause.as_ref().map(Into::into),
+            domain: c.domain.as_str().into(),
+            description: c.description.clone(),
+        }
     }
 }
 
@@ -65,7 +69,11 @@ impl TryFrom<DomainChangedBody> for DomainChanged {
     type Error = BadLogEntry;
 
     fn try_from(b: DomainChangedBody) -> Result<Self, BadLogEntry> {
-        Ok(Self { cause: b.cause.map(TryInto::try_into).transpose()?, domain: key(&b.domain)?, description: b.description })
+        Ok(Self {
+            cause: b.cause.map(TryInto::try_into).transpose()?,
+            domain: key(&b.domain)?,
+            description: b.description,
+        })
     }
 }
 

@@ -53,7 +53,9 @@ pub enum BundleProblem {
         before: u64,
     },
     /// The bundle is in no log, or its admins have not signed it.
-    #[error("policy bundle {digest} does not appear in any log with valid signatures from the previous bundle's admins")]
+    #[error(
+        "policy bundle {digest} does not appear in any log with valid signatures from the previous bundle's admins"
+    )]
     NotSigned {
         /// The bundle's digest.
         digest: Digest,

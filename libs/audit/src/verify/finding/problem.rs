@@ -1,7 +1,7 @@
 //! All faults that verification can find. Topics with many faults have their own nested enums.
 
 use super::{
-    ApprovalProblem, BundleProblem, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem, EntryRef,
+    ApprovalProblem, BundleProblem, EntryRef, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem,
 };
 use crate::event::BadLogEntry;
 use crate::note::BadNote;
@@ -162,7 +162,8 @@ pub enum Problem {
     },
     /// Two requests were certified with overlapping reservations in a limit bucket.
     #[error(
-        "requests {request} and {other} were certified with overlapping reservations in limit bucket {bucket}: the limit was exceeded"
+        "requests {request} and {other} were certified with overlapping reservations in limit bucket {bucket}: the \
+         limit was exceeded"
     )]
     ReservationsOverlap {
         /// The limit bucket.
@@ -226,7 +227,8 @@ pub enum Problem {
     },
     /// Two partial signatures with one nonce.
     #[error(
-        "two different partial signatures were released for request {request} with one nonce: freeze the key and move its funds to a new one"
+        "two different partial signatures were released for request {request} with one nonce: freeze the key and \
+         move its funds to a new one"
     )]
     TwoPartials {
         /// The request.
@@ -341,7 +343,8 @@ pub enum Problem {
     },
     /// The node voted, and its own log continues past that time but lacks the vote.
     #[error(
-        "{voter} voted for request {request}, attempt {}, as {evidence_at} shows, but its own log does not contain the vote; entries were removed",
+        "{voter} voted for request {request}, attempt {}, as {evidence_at} shows, but its own log does not contain \
+         the vote; entries were removed",
         .attempt.0
     )]
     VoteRemoved {

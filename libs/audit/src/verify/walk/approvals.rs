@@ -4,8 +4,8 @@
 use super::{Request, Walk};
 use crate::event::ApprovalPending;
 use crate::verify::ApprovalLine;
-use crate::verify::trusted::BundleRules;
 use crate::verify::finding::{ApprovalProblem, Problem};
+use crate::verify::trusted::BundleRules;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
@@ -13,7 +13,7 @@ use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::outcome::Outcome;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Action, Approval, Digest, Intent, ApproverName, RequestId};
+use tally_domain::{Action, Approval, ApproverName, Digest, Intent, RequestId};
 
 /// Maximum time between a permit decision and its entry. A permit is logged again when limit budget becomes available,
 /// which can be at the end of the longest call.

@@ -167,7 +167,8 @@ impl Walk<'_> {
         if self.signed_bundles.are_supplied() && self.signed_bundles.get(&digest).is_none() {
             return Err(BundleProblem::NotSigned { digest }.into());
         }
-        let change = check_successor(voters, self.roster).map_err(|cause| BundleProblem::UnsafeNodeChange { version, cause })?;
+        let change =
+            check_successor(voters, self.roster).map_err(|cause| BundleProblem::UnsafeNodeChange { version, cause })?;
         if !change.removed.is_subset(&vote.excluded) {
             return Err(BundleProblem::NoQuorum(tally_domain::boot::BadSignedMessage::UnknownNode).into());
         }

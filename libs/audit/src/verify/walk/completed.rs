@@ -3,7 +3,7 @@
 use super::Walk;
 use crate::event::LoggedSignature;
 use crate::verify::finding::Problem;
-use crate::verify::ledger::{Completion, Fact, SigningMethod, Request};
+use crate::verify::ledger::{Completion, Fact, Request, SigningMethod};
 use crate::verify::signature::{self, KeyKind};
 use std::rc::Rc;
 use tally_domain::signatures::RawDigest;
@@ -51,7 +51,8 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
     }
     match completion.signatures.as_slice() {
         signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
-        // Which children sign follows from the transaction, which only nodes decode. The votes are for these very digests.
+        // Which children sign follows from the transaction, which only nodes decode. The votes are for these very
+        // digests.
         signatures if matches!(intent.kind, ContentKind::Psbt | ContentKind::SolanaTransaction) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }

@@ -2,7 +2,7 @@
 //! share must not be erased.
 
 use super::Walk;
-use crate::verify::finding::{RetirementProblem, Problem};
+use crate::verify::finding::{Problem, RetirementProblem};
 use crate::verify::machines::Machine;
 use tally_domain::Intent;
 use tally_domain::boot::SignedMessage;
@@ -20,7 +20,8 @@ impl Walk<'_> {
         self.record_message(self.machine.clone(), message);
         let before = Holders::of(self.active_record(&record).unwrap_or(&record));
         let matches_intent = |i: &Intent| {
-            let after = ShareChangeParams::from_bytes(i.action, &i.content).and_then(|params| params.change.after(&before));
+            let after =
+                ShareChangeParams::from_bytes(i.action, &i.content).and_then(|params| params.change.after(&before));
             (&i.key, &i.tenant, i.request_id) == (&record.name, &record.tenant, request)
                 && after.is_ok_and(|after| after == Holders::of(&record))
         };

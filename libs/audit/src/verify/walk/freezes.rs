@@ -1,7 +1,7 @@
 //! Checks one log's freezes: the node does nothing that a freeze in force stops, and signs only permitted statements.
 
 use super::Walk;
-use crate::verify::finding::{FreezeProblem, Problem, EntryRef};
+use crate::verify::finding::{EntryRef, FreezeProblem, Problem};
 use crate::verify::machines::Machine;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::boot::SignedMessage;
@@ -31,8 +31,9 @@ pub(in crate::verify) struct PeerMessage {
 
 impl Walk<'_> {
     pub(super) fn frozen(&mut self, message: &SignedMessage) -> Result<(), Problem> {
-        let ((by, freeze), roster) =
-            self.verify_with_history(|roster| Freeze::verify(message, roster)).map_err(FreezeProblem::InvalidMessage)?;
+        let ((by, freeze), roster) = self
+            .verify_with_history(|roster| Freeze::verify(message, roster))
+            .map_err(FreezeProblem::InvalidMessage)?;
         let name = FreezeName { by: by.clone(), id: freeze.id };
         let matches_intent = |intent: &Intent| {
             let spec = FreezeSpec::from_bytes(&intent.content);
@@ -61,7 +62,8 @@ impl Walk<'_> {
     }
 
     pub(super) fn unfrozen(&mut self, certificate: &UnfreezeCertificate) -> Result<(), Problem> {
-        let (unfreeze, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(FreezeProblem::NoMajority)?;
+        let (unfreeze, roster) =
+            self.verify_with_history(|roster| certificate.verify(roster)).map_err(FreezeProblem::NoMajority)?;
         for name in unfreeze.lifts {
             self.freezes.in_force.remove(&name);
             self.freezes.lifted.insert(name);
@@ -119,11 +121,20 @@ impl Walk<'_> {
 
     /// Records a signed message that must also appear in its signer's own log.
     pub(super) fn record_evidence(&mut self, by: Machine, message: &SignedMessage) {
-        self.freezes.others.push(PeerMessage { by, digest: digest(message), time: self.time, entry_index: self.entry_index });
+        self.freezes.others.push(PeerMessage {
+            by,
+            digest: digest(message),
+            time: self.time,
+            entry_index: self.entry_index,
+        });
     }
 
     /// Checks that a message signed by this node has a matching intent that the node permitted.
-    pub(super) fn check_permitted(&self, digest: Digest, matches_intent: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
+    pub(super) fn check_permitted(
+        &self,
+        digest: Digest,
+        matches_intent: impl Fn(&Intent) -> bool,
+    ) -> Result<(), Problem> {
         let intent = self.intents.get(&digest).and_then(|intent| intent.as_ref().ok());
         let permitted = intent.is_some_and(|intent| {
             matches_intent(intent) && self.has_permitted(&(intent.tenant.clone(), intent.request_id), digest)

@@ -69,9 +69,7 @@ impl Walk<'_> {
             (Some(cause), _) => {
                 let matches_intent = |intent: &Intent| match KekSpec::from_bytes(&intent.content) {
                     Ok(KekSpec::Change(change)) => {
-                        intent.action == Action::ChangeKek
-                            && causes(change, event)
-                            && change.version() == Some(number)
+                        intent.action == Action::ChangeKek && causes(change, event) && change.version() == Some(number)
                     }
                     _ => false,
                 };
@@ -105,7 +103,9 @@ impl Walk<'_> {
         self.report.wraps += 1;
         let Wrapped { cause, kind, kek, number, from, blob } = wrapped;
         let matches_intent = |intent: &Intent| match WrapSpec::from_bytes(&intent.content) {
-            Ok(WrapSpec { call: WrapCall::Unwrap { blob: unwrapped }, .. }) => kind == WrapKind::Unwrap && unwrapped == blob,
+            Ok(WrapSpec { call: WrapCall::Unwrap { blob: unwrapped }, .. }) => {
+                kind == WrapKind::Unwrap && unwrapped == blob
+            }
             Ok(WrapSpec { call, .. }) => call.kind() == kind && intent.action == kind.action(),
             Err(_) => false,
         };
@@ -127,7 +127,12 @@ impl Walk<'_> {
     }
 
     /// Checks that the node has permitted an intent for exactly this operation.
-    fn check_kek_permitted(&self, cause: &CausingRequest, kek: &KeyName, matches_intent: impl FnOnce(&Intent) -> bool) -> Result<(), Problem> {
+    fn check_kek_permitted(
+        &self,
+        cause: &CausingRequest,
+        kek: &KeyName,
+        matches_intent: impl FnOnce(&Intent) -> bool,
+    ) -> Result<(), Problem> {
         let request = (cause.tenant.clone(), cause.request_id);
         let not_permitted = KekProblem::NotPermitted { request: cause.request_id, kek: kek.clone() };
         let Some(Ok(intent)) = self.intents.get(&cause.intent_digest) else { return Err(not_permitted.into()) };

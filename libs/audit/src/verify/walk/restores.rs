@@ -3,8 +3,8 @@
 
 use super::Walk;
 use crate::event::Event;
-use crate::verify::omissions::CLOCK_SLACK_MS;
 use crate::verify::finding::{Problem, RestoreProblem};
+use crate::verify::omissions::CLOCK_SLACK_MS;
 use crate::verify::warning::WarningKind;
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::restored::{Acceptance, Start};

@@ -2,13 +2,13 @@
 //! and nothing may be signed after retirement.
 
 use super::Walk;
-use crate::verify::finding::{RetirementProblem, Problem};
+use crate::verify::finding::{Problem, RetirementProblem};
 use crate::verify::ledger::{Fact, SigningMethod};
 use crate::verify::machines::Machine;
-use crate::verify::{CLOCK_SLACK_MS, RetirementLine, WarningKind, Warning};
+use crate::verify::{CLOCK_SLACK_MS, RetirementLine, Warning, WarningKind};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::key::end::{RetirementState, KeyRetirement, RetirementCertificate, RetirementVote};
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::{Intent, KeyName, RequestId};
 
 impl Walk<'_> {
@@ -19,7 +19,8 @@ impl Walk<'_> {
         }
         self.record_message(self.machine.clone(), message);
         let RetirementVote { key, stage, tenant, request_id: request, intent, .. } = vote;
-        let matches_intent = |i: &Intent| (i.action, &i.key, &i.tenant, i.request_id) == (stage.action(), &key, &tenant, request);
+        let matches_intent =
+            |i: &Intent| (i.action, &i.key, &i.tenant, i.request_id) == (stage.action(), &key, &tenant, request);
         self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
         self.check_logged_approvals(&(tenant, request), intent)?;
         if stage == KeyRetirement::Destroy && (!self.retirements.contains_key(&key) || self.freeze_of(&key).is_some()) {
@@ -29,7 +30,8 @@ impl Walk<'_> {
     }
 
     pub(super) fn retirement_certified(&mut self, certificate: &RetirementCertificate) -> Result<(), Problem> {
-        let (vote, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(RetirementProblem::NoMajority)?;
+        let (vote, roster) =
+            self.verify_with_history(|roster| certificate.verify(roster)).map_err(RetirementProblem::NoMajority)?;
         for message in &certificate.votes {
             let (by, _) = RetirementVote::verify(message, roster).map_err(Problem::Vote)?;
             self.record_evidence(Machine::of(roster, &by), message);
@@ -48,7 +50,13 @@ impl Walk<'_> {
 
     fn record_retirement(&mut self, key: KeyName, state: RetirementState, request_id: RequestId) {
         self.retirements.insert(key.clone(), (state, request_id));
-        self.report.retirements.push(RetirementLine { entry_index: self.entry_index, time: self.time, key, state, request_id });
+        self.report.retirements.push(RetirementLine {
+            entry_index: self.entry_index,
+            time: self.time,
+            key,
+            state,
+            request_id,
+        });
     }
 
     /// Fails if this node has logged the request's key as retired.
@@ -62,7 +70,9 @@ impl Walk<'_> {
     /// The key and the request, if the fact is that this node has signed.
     fn own_signature<'f>(&'f self, fact: &'f Fact) -> Option<(&'f KeyName, RequestId)> {
         match fact {
-            Fact::Completion { request, completion, method: SigningMethod::Hsm, .. } => Some((&completion.key, request.1)),
+            Fact::Completion { request, completion, method: SigningMethod::Hsm, .. } => {
+                Some((&completion.key, request.1))
+            }
             Fact::Release { body, .. } => {
                 Some((&self.intents.get(&body.intent_digest)?.as_ref().ok()?.key, body.request_id))
             }

@@ -12,7 +12,9 @@ use tally_domain::{Digest, NodeName};
 /// The roster of the bundle under which a log's machine first started.
 pub(super) fn first<'a>(trusted: TrustedInputs<'a>, entries: &[Vec<u8>]) -> &'a Roster {
     match entries.first().and_then(|entry| Event::from_entry(entry).ok()).map(|event| event.body) {
-        Some(EventBody::Boot { bundle, .. }) => trusted.bundles.get(&bundle).map_or(trusted.roster, |facts| &facts.roster),
+        Some(EventBody::Boot { bundle, .. }) => {
+            trusted.bundles.get(&bundle).map_or(trusted.roster, |facts| &facts.roster)
+        }
         _ => trusted.roster,
     }
 }
@@ -37,8 +39,12 @@ impl<'a> Walk<'a> {
     /// Verifies a message that the voters of an earlier roster may have signed, and also returns that roster. A new
     /// machine receives such messages normally. A machine that was in that roster should have known earlier, so it gets
     /// a warning.
-    pub(super) fn verify_with_history<T, E>(&mut self, verify: impl Fn(&Roster) -> Result<T, E>) -> Result<(T, &'a Roster), E> {
-        let (verified, roster) = self.roster.verify_with_history(|roster| verify(roster).map(|verified| (verified, roster)))?;
+    pub(super) fn verify_with_history<T, E>(
+        &mut self,
+        verify: impl Fn(&Roster) -> Result<T, E>,
+    ) -> Result<(T, &'a Roster), E> {
+        let (verified, roster) =
+            self.roster.verify_with_history(|roster| verify(roster).map(|verified| (verified, roster)))?;
         if !std::ptr::eq(roster, self.roster) && self.machine.is_in(roster) {
             self.warn(WarningKind::EarlierRoster);
         }

@@ -11,9 +11,9 @@ impl Walk<'_> {
     pub(super) fn domain_changed(&mut self, changed: DomainChanged) -> Result<(), Problem> {
         let DomainChanged { cause, domain, .. } = changed;
         match cause {
-            Some(cause) => {
-                self.check_domain_permitted(&cause, &domain, |action| matches!(action, Action::CreateDomain | Action::ChangeDomain))
-            }
+            Some(cause) => self.check_domain_permitted(&cause, &domain, |action| {
+                matches!(action, Action::CreateDomain | Action::ChangeDomain)
+            }),
             // Background work; the request that caused it is earlier in the log.
             None => Ok(()),
         }
@@ -24,13 +24,20 @@ impl Walk<'_> {
         self.check_domain_permitted(&used.cause, &used.domain, |action| action == used.action)
     }
 
-    fn check_domain_permitted(&self, cause: &CausingRequest, domain: &KeyName, matches_action: impl FnOnce(Action) -> bool) -> Result<(), Problem> {
+    fn check_domain_permitted(
+        &self,
+        cause: &CausingRequest,
+        domain: &KeyName,
+        matches_action: impl FnOnce(Action) -> bool,
+    ) -> Result<(), Problem> {
         let (request, domain) = (cause.request_id, domain.clone());
         let intent = self.intents.get(&cause.intent_digest).and_then(|intent| intent.as_ref().ok());
         let permitted = self.has_permitted(&(cause.tenant.clone(), request), cause.intent_digest);
         match intent.filter(|_| permitted) {
             None => Err(TokenProblem::NotPermitted { request, domain }.into()),
-            Some(intent) if intent.key == domain && matches_action(intent.action) => self.check_not_frozen(&domain, request),
+            Some(intent) if intent.key == domain && matches_action(intent.action) => {
+                self.check_not_frozen(&domain, request)
+            }
             Some(_) => Err(TokenProblem::IntentMismatch { request, domain }.into()),
         }
     }

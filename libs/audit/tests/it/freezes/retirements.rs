@@ -12,14 +12,19 @@ fn intent(w: &World, stage: KeyRetirement) -> Intent {
 }
 
 fn vote(w: &World, i: usize, stage: KeyRetirement) -> SignedMessage {
-    let (request_intent, cluster, record) = (intent(w, stage), w.roster.cluster.clone(), Digest::of(&w.record(HOT).to_bytes()));
+    let (request_intent, cluster, record) =
+        (intent(w, stage), w.roster.cluster.clone(), Digest::of(&w.record(HOT).to_bytes()));
     let (intent, request_id) = (request_intent.digest(), request_intent.request_id);
     RetirementVote { cluster, key: request_intent.key, record, stage, tenant: tenant(), request_id, intent }
         .sign(&w.boots[i].0, &w.boots[i].1)
 }
 
 fn votes(w: &World, stage: KeyRetirement) -> Vec<EventBody> {
-    vec![w.received(&intent(w, stage)), w.permitted(&intent(w, stage)), EventBody::RetirementVoted { vote: vote(w, 0, stage) }]
+    vec![
+        w.received(&intent(w, stage)),
+        w.permitted(&intent(w, stage)),
+        EventBody::RetirementVoted { vote: vote(w, 0, stage) },
+    ]
 }
 
 fn certified(w: &World, by: &[(usize, KeyRetirement)]) -> Vec<EventBody> {
@@ -40,7 +45,11 @@ fn a_signature_after_the_retirement_is_found() {
     let w = &World::new();
     assert_eq!(found(w, &[signs(w, 1, HOT), stage_events(w, Retire), signs(w, 2, NOTES)]), []);
     let used = Problem::from(RetirementProblem::UsedAfterRetirement { request: request(1), key: key_name(HOT) });
-    assert_eq!(found(w, &[stage_events(w, Retire), signs(w, 1, HOT)]), [used.clone(), used], "its vote and its release");
+    assert_eq!(
+        found(w, &[stage_events(w, Retire), signs(w, 1, HOT)]),
+        [used.clone(), used],
+        "its vote and its release"
+    );
 }
 
 #[test]
@@ -48,7 +57,10 @@ fn each_step_needs_the_one_before() {
     let (w, key) = (&World::new(), || key_name(HOT));
     let erased = || vec![EventBody::KeyErased { key: key() }];
     assert_eq!(found(w, &[stage_events(w, Retire), stage_events(w, Destroy), erased()]), []);
-    assert_eq!(found(w, &[stage_events(w, Retire), erased()]), [RetirementProblem::ErasedUncertified { key: key() }.into()]);
+    assert_eq!(
+        found(w, &[stage_events(w, Retire), erased()]),
+        [RetirementProblem::ErasedUncertified { key: key() }.into()]
+    );
     let early = [Problem::from(RetirementProblem::NotDestroyable { key: key() })];
     assert_eq!(found(w, &[votes(w, Destroy)]), early);
     assert_eq!(found(w, &[stage_events(w, Retire), freezes(w, 0, 20, &Scope::All), votes(w, Destroy)]), early);
@@ -62,7 +74,8 @@ fn each_step_needs_the_one_before() {
 fn log_that_omits_the_retirement_is_checked_against_the_other_logs() {
     let w = &World::new();
     let events = w.events(0, [start(w), signs(w, 1, HOT)].concat()).into_iter();
-    let later = w.sign_log(0, events.map(|e| Event { time: e.time.plus(2 * CLOCK_SLACK_MS), ..e }.to_entry()).collect());
+    let later =
+        w.sign_log(0, events.map(|e| Event { time: e.time.plus(2 * CLOCK_SLACK_MS), ..e }.to_entry()).collect());
     let with_peer_log = |voter| {
         let mut log = [vec![w.boot(2)], votes(w, Retire), certified(w, &[(voter, Retire), (2, Retire)])].concat();
         log[3] = EventBody::RetirementVoted { vote: vote(w, 2, Retire) };

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use p256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{LoggedSignature, EventBody};
+use tally_audit::event::{EventBody, LoggedSignature};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::*;
 
@@ -22,7 +22,9 @@ impl World {
 
     pub fn hsm_active(&self, record: &HsmKeyRecord, signers: &[usize]) -> EventBody {
         let sign = |i: &usize| record.sign(&self.boots[*i].0, &self.boots[*i].1);
-        EventBody::HsmKeyActive { certificate: HsmKeyCertificate { signed_records: signers.iter().map(sign).collect() } }
+        EventBody::HsmKeyActive {
+            certificate: HsmKeyCertificate { signed_records: signers.iter().map(sign).collect() },
+        }
     }
 
     /// A signature of [`World::hsm_record`]'s key.

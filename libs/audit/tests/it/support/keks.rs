@@ -1,7 +1,7 @@
 //! KEKs of the cluster of [`World`].
 
 use super::world::*;
-use tally_audit::event::{CausingRequest, KekChanged, KekCreated, EventBody, Wrapped};
+use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated, Wrapped};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::*;
 
@@ -103,13 +103,26 @@ pub fn due(event: KekEvent) -> EventBody {
 
 pub fn kek_created(intent: &Intent, number: u32, key: u8) -> EventBody {
     let (id, check_value) = kek_key(key);
-    EventBody::KekCreated(KekCreated { cause: causing_request(intent), kek: key_name(VAULT), number: KekNumber(number), id, check_value })
+    EventBody::KekCreated(KekCreated {
+        cause: causing_request(intent),
+        kek: key_name(VAULT),
+        number: KekNumber(number),
+        id,
+        check_value,
+    })
 }
 
 pub fn wrapped(intent: &Intent, number: u32, from: Option<u32>) -> EventBody {
     let kind = WrapKind::of(intent.action).unwrap();
     let (number, from) = (KekNumber(number), from.map(KekNumber));
-    EventBody::Wrapped(Wrapped { cause: causing_request(intent), kind, kek: key_name(VAULT), number, from, blob: blob() })
+    EventBody::Wrapped(Wrapped {
+        cause: causing_request(intent),
+        kind,
+        kek: key_name(VAULT),
+        number,
+        from,
+        blob: blob(),
+    })
 }
 
 pub fn blob() -> Digest {

@@ -2,11 +2,11 @@
 
 use bip32::{ChildNumber, XPrv};
 use k256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{Event, LoggedSignature, Origin, Verdict, EventBody};
+use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict};
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_audit::verify::ExportedLog;
 use tally_audit::{Checkpoint, checkpoint};
-use tally_domain::boot::{self, BootCertCache, BootCert, SignedMessage};
+use tally_domain::boot::{self, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::intent::{self, Action, ContentKind, Intent};
 use tally_domain::key::{KeyCertificate, KeyRecord};

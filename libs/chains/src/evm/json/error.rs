@@ -27,7 +27,11 @@ pub enum BadTransactionRequest {
         fields: Vec<String>,
     },
     /// Required fields are missing. They are never fetched from the chain.
-    #[error("{} missing; supply {}, because nothing is fetched from the chain", list_with_verb(fields), pronoun(fields))]
+    #[error(
+        "{} missing; supply {}, because nothing is fetched from the chain",
+        list_with_verb(fields),
+        pronoun(fields)
+    )]
     Missing {
         /// Their names, and where there is a choice, what to choose from.
         fields: Vec<String>,
@@ -67,7 +71,8 @@ pub enum BadTransactionRequest {
     },
     /// The number may have lost digits to floating-point rounding.
     #[error(
-        "`{field}` is {given}, a number that JSON parsers may round; it must be a whole number{} with all of its digits, in quotes",
+        "`{field}` is {given}, a number that JSON parsers may round; it must be a whole number{} with all of its \
+         digits, in quotes",
         unit(field)
     )]
     Rounded {
@@ -100,7 +105,8 @@ pub enum BadTransactionRequest {
     },
     /// Not a list of accounts and storage keys.
     #[error(
-        "`{field}` must be a list of {{\"address\": \"0x...\", \"storageKeys\": [\"0x...\"]}}; a storage key is 32 bytes"
+        "`{field}` must be a list of {{\"address\": \"0x...\", \"storageKeys\": [\"0x...\"]}}; a storage key is 32 \
+         bytes"
     )]
     AccessList {
         /// The field.
@@ -113,14 +119,17 @@ pub enum BadTransactionRequest {
         field: String,
     },
     /// The tip exceeds the total fee that it is part of.
-    #[error("`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is part of the total fee and cannot exceed it")]
+    #[error(
+        "`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is part of the total fee and cannot exceed it"
+    )]
     Tip,
     /// A type that is never signed.
     #[error("`type` must be 0, 1 or 2: blobs (EIP-4844) and delegations (EIP-7702) are not signed")]
     Type,
     /// A field of a type that is never signed.
     #[error(
-        "`{field}` belongs to transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not signed; build an EIP-1559 transaction (type 2) without it"
+        "`{field}` belongs to transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not \
+         signed; build an EIP-1559 transaction (type 2) without it"
     )]
     UnsupportedField {
         /// The field.

@@ -1,8 +1,8 @@
 //! Reads the members of a JSON transaction under any of their aliases, and collects all errors.
 
 use super::error::BadTransactionRequest as Bad;
-use crate::json::{OtherDocument, same_name};
 use crate::excerpt::excerpt;
+use crate::json::{OtherDocument, same_name};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use std::fmt;

@@ -128,10 +128,14 @@ fn integer_in_float_notation_is_accepted_only_if_exact() {
     for given in ["1.2345678901234567e+19", "1e+23", "10000000000000000001.0", "\"1e3\""] {
         let error = TransactionRequest::from_json(&value_text("value", given), None).unwrap_err();
         let message = error.to_string();
-        assert!(matches!(error, Bad::Rounded { .. }) && message.contains(given) && !message.contains("bigint"), "{message}");
+        assert!(
+            matches!(error, Bad::Rounded { .. }) && message.contains(given) && !message.contains("bigint"),
+            "{message}"
+        );
     }
     let message = TransactionRequest::from_json(&value_text("value", "1e23"), None).unwrap_err().to_string();
-    let why = "a number that JSON parsers may round; it must be a whole number of wei with all of its digits, in quotes";
+    let why =
+        "a number that JSON parsers may round; it must be a whole number of wei with all of its digits, in quotes";
     assert_eq!(message, format!("`value` is 1e+23, {why}"));
 }
 
@@ -152,7 +156,10 @@ fn field_aliases_must_have_the_same_value() {
     tx["input"] = "0xaa".into();
     assert_eq!(read(tx), Err(Bad::AliasConflict { first: "data".into(), second: "input".into() }));
     assert_eq!(with("gasLimit", 21_000.into()).unwrap(), read(value()).unwrap());
-    assert_eq!(with("gasLimit", 21_001.into()), Err(Bad::AliasConflict { first: "gas".into(), second: "gasLimit".into() }));
+    assert_eq!(
+        with("gasLimit", 21_001.into()),
+        Err(Bad::AliasConflict { first: "gas".into(), second: "gasLimit".into() })
+    );
     let twice = r#"{"value":"1","value":"2"}"#;
     let error = TransactionRequest::from_json(twice, None).unwrap_err().to_string();
     assert!(error.contains("`value` appears twice with different values; remove the wrong one"), "{error}");
@@ -235,8 +242,8 @@ fn all_missing_and_invalid_fields_are_reported_together() {
         assert_eq!(with(name, Value::Null), Err(missing(&[field])));
     }
     let message = error(json!({ "to": TO, "value": "5" }));
-    let all = "`chainId`, `nonce`, `gasLimit` and the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`) are \
-               missing; supply them, because nothing is fetched from the chain";
+    let all = "`chainId`, `nonce`, `gasLimit` and the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or \
+         `gasPrice`) are missing; supply them, because nothing is fetched from the chain";
     assert_eq!(message, all);
     let message = error(json!({ "chainId": 1, "nonce": 0, "gas": 21_000, "to": TO }));
     let fees = "the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)";

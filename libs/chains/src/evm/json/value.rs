@@ -2,9 +2,9 @@
 
 use super::error::BadTransactionRequest as Bad;
 use crate::evm::AccessListItem;
+use crate::excerpt::excerpt;
 use crate::json::{BIGINT, decimal, is_exact};
 use crate::parse_evm_address_on;
-use crate::excerpt::excerpt;
 use alloy_primitives::{U256, hex};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -53,8 +53,8 @@ pub(super) fn wei(field: &str, value: &Value) -> Result<U256, Bad> {
     if value == "0x" { Ok(U256::ZERO) } else { number(field, value) }
 }
 
-/// The digits of a whole number that is written with a point or an exponent: programs that have computed with fractions write
-/// `21000.0`, and Python's `json.dumps(0.01 * 10**18)` gives `1e+16`.
+/// The digits of a whole number that is written with a point or an exponent: programs that have computed with fractions
+/// write `21000.0`, and Python's `json.dumps(0.01 * 10**18)` gives `1e+16`.
 fn integer_digits(number: &str) -> Option<String> {
     let (digits, zeros) = decimal(number)?;
     let zeros = usize::try_from(zeros).ok().filter(|zeros| *zeros <= f64::MAX_10_EXP as usize)?;

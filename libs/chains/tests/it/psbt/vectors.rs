@@ -112,7 +112,11 @@ fn outputs_and_digests_match_bip_341() {
         let mut psbt = unsigned.clone();
         psbt.inputs[index].sighash_type = Some(PsbtSighashType::from_u32(kind));
         let (script, witness) = (from_hex(&vectors["spent"][index]["scriptPubKey"]), from_hex(&case["witness"]));
-        let produced = ProducedSignature { public_key: &script[2..], signed_bytes: &from_hex(&case["digest"]), signature: &witness[..64] };
+        let produced = ProducedSignature {
+            public_key: &script[2..],
+            signed_bytes: &from_hex(&case["digest"]),
+            signature: &witness[..64],
+        };
         match assemble(WalletKind::Psbt, &psbt.serialize(), &[produced]) {
             Ok(signed) if kind <= 1 => {
                 assert_eq!(
@@ -156,7 +160,11 @@ fn bip_322_signatures_interoperate_with_other_implementations() {
         let key = bitcoin::secp256k1::PublicKey::from_slice(&witness[1]).unwrap();
         let signed = bitcoin::secp256k1::Message::from_digest_slice(digest).unwrap();
         bitcoin::key::Secp256k1::new().verify_ecdsa(&signed, &signature, &key).unwrap();
-        let produced = ProducedSignature { public_key: &witness[1], signed_bytes: digest, signature: &signature.serialize_compact() };
+        let produced = ProducedSignature {
+            public_key: &witness[1],
+            signed_bytes: digest,
+            signature: &signature.serialize_compact(),
+        };
         assert_eq!(assemble(WalletKind::BitcoinMessage, message.as_bytes(), &[produced]).unwrap().payload, bytes);
     }
     for kind in [AddressType::P2wpkh, AddressType::P2tr] {

@@ -145,8 +145,11 @@ impl Owner {
         let wallet = self.wallet();
         let jobs = wallet.decode(Edition::Two, kind, Network::Bitcoin.chain(), content).unwrap().jobs;
         let signed: Vec<_> = jobs.within(&wallet.account).unwrap().iter().map(|job| self.signature(job)).collect();
-        let produced =
-            signed.iter().map(|[public_key, signed_bytes, signature]| ProducedSignature { public_key, signed_bytes, signature });
+        let produced = signed.iter().map(|[public_key, signed_bytes, signature]| ProducedSignature {
+            public_key,
+            signed_bytes,
+            signature,
+        });
         assemble(kind, content, &produced.collect::<Vec<_>>()).unwrap()
     }
 

@@ -58,6 +58,10 @@ pub trait BackupHsm {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>>;
 
     /// Unwraps a backup copy, given its decrypted carrier key. An existing key is left unchanged.
-    fn restore_key(&self, key: HomeKey, carrier: SecretBytes, wrapped: Vec<u8>)
-    -> Pending<Result<InstalledKey, HsmError>>;
+    fn restore_key(
+        &self,
+        key: HomeKey,
+        carrier: SecretBytes,
+        wrapped: Vec<u8>,
+    ) -> Pending<Result<InstalledKey, HsmError>>;
 }

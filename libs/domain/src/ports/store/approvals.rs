@@ -3,7 +3,7 @@
 use super::StoreError;
 use crate::approval::Verdict;
 use crate::digest::Digest;
-use crate::ids::{NodeName, ApproverName, RequestId, Tenant};
+use crate::ids::{ApproverName, NodeName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
 /// Maximum number of ended requests that are retained per tenant for review.

@@ -26,7 +26,8 @@ pub enum EpochWrite {
         /// Whether this node is a new holder, and so must have prepared this very record.
         is_holder: bool,
     },
-    /// Makes a certified epoch the active one, with the share that was prepared for it, and overwrites all earlier shares.
+    /// Makes a certified epoch the active one, with the share that was prepared for it, and overwrites all earlier
+    /// shares.
     Switch {
         /// Encoded [`crate::key::KeyCertificate`].
         holders: Vec<u8>,

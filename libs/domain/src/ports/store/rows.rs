@@ -173,8 +173,8 @@ pub struct PendingCheck {
 }
 
 /// After this many interruptions in one epoch of a key, a node checks no more messages of that peer for that key. Each
-/// interruption may hide one failed check, which gives the peer two of 256 secret bits on average. An honest crash counts
-/// too, so the bound leaves room for many of them between two refreshes.
+/// interruption may hide one failed check, which gives the peer two of 256 secret bits on average. An honest crash
+/// counts too, so the bound leaves room for many of them between two refreshes.
 pub const INTERRUPTIONS_MAX: u32 = 16;
 
 /// Checks of one peer's messages that were interrupted by a crash of the node or of the check itself.

@@ -11,9 +11,9 @@ mod bundles;
 mod counters;
 mod epochs;
 mod freezes;
-mod state_sync;
 mod keys;
 mod requests;
+mod state_sync;
 mod tables;
 pub mod vault;
 
@@ -21,9 +21,9 @@ pub use state_sync::merge_synced_reservation;
 pub use tables::*;
 
 use super::{Conflict, EpochRow, InterruptedCheck, KeyRow, ReserveId, StoreError, Write};
-use crate::inherited::InheritedRequest;
-use crate::reservation::{Claimant, BucketReservation, BucketLedger, VotedReservation};
 use crate::ids::{Epoch, KeyName, RequestId, Tenant};
+use crate::inherited::InheritedRequest;
+use crate::reservation::{BucketLedger, BucketReservation, Claimant, VotedReservation};
 use crate::time::UnixMillis;
 
 /// The number of audit log entries between stored Merkle frontiers. Rereading that many takes a tenth of a second.
@@ -116,13 +116,20 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
     }
 }
 
-/// Validates a [`Write::ReserveBudget`] for one limit bucket, and returns the record to store. `ledger` may be a [partial
-/// view](LineMemory::part).
+/// Validates a [`Write::ReserveBudget`] for one limit bucket, and returns the record to store. `ledger` may be a
+/// [partial view](LineMemory::part).
 ///
 /// # Errors
 /// [`Conflict::Reservation`].
-pub fn check_reservation(ledger: &BucketLedger, claimant: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<VotedReservation, Conflict> {
-    ledger.evaluate(claimant, reservation, issued_at).map_err(|cause| Conflict::Reservation { bucket: reservation.bucket(), cause })
+pub fn check_reservation(
+    ledger: &BucketLedger,
+    claimant: &Claimant,
+    reservation: &BucketReservation,
+    issued_at: UnixMillis,
+) -> Result<VotedReservation, Conflict> {
+    ledger
+        .evaluate(claimant, reservation, issued_at)
+        .map_err(|cause| Conflict::Reservation { bucket: reservation.bucket(), cause })
 }
 
 fn store<'a>() -> Edits<'a> {

@@ -5,7 +5,7 @@ use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedBucket};
 use crate::inherited::InheritedRequest;
 use crate::reservation::VotedReservation;
-use crate::{Action, Digest, KeyName, BucketId, NodeName, RequestId, Tenant, UnixMillis};
+use crate::{Action, BucketId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 /// One state sync write at a new machine.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::ids::{KeyName, NodeName, Subject};
 use crate::kek::KekNumber;
 use crate::time::UnixMillis;
 use crate::token::{
-    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain,
+    Bin, Brand, CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
 };
 
 /// Lifetime limit on encryptions under one data key: half of what NIST SP 800-38D allows with random 96-bit nonces.

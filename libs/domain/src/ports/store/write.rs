@@ -1,18 +1,18 @@
 //! Write batches, and the individual writes with their preconditions.
 
 use super::{
-    ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, StateSyncWrite, KekWrite, RetirementWrite, NamedBucket,
-    ReserveId, tokens,
+    ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, KekWrite, NamedBucket, ReserveId, RetirementWrite,
+    StateSyncWrite, tokens,
 };
 #[cfg(doc)]
 use super::{Conflict, RequestRow};
-#[cfg(doc)]
-use crate::reservation::BucketLedger;
-use crate::reservation::{Claimant, Reservations};
 use crate::detached::ContentId;
 use crate::digest::Digest;
 use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use crate::key::KeyRecord;
+#[cfg(doc)]
+use crate::reservation::BucketLedger;
+use crate::reservation::{Claimant, Reservations};
 use crate::time::UnixMillis;
 
 /// A write batch: an ordered group of writes, and the audit log entries that record them.
@@ -69,8 +69,8 @@ pub enum Write {
         body: Vec<u8>,
     },
     /// Reserves budget ranges for a vote in the same write batch, on all of its limit buckets or on none. The store
-    /// applies [`BucketLedger::evaluate`] again, so that two conflicting votes that were checked concurrently cannot both
-    /// be written. Fails with [`Conflict::Reservation`] if another reservation excludes this one.
+    /// applies [`BucketLedger::evaluate`] again, so that two conflicting votes that were checked concurrently cannot
+    /// both be written. Fails with [`Conflict::Reservation`] if another reservation excludes this one.
     ReserveBudget {
         /// Tenant of the request. After this write, [`Write::FreeId`] no longer frees the request ID.
         tenant: Tenant,

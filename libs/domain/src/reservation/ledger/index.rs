@@ -3,8 +3,8 @@
 
 use super::units::{Units, largest_reservation};
 use super::{Claimant, VotedReservation};
-use crate::reservation::Interval;
 use crate::digest::Digest;
+use crate::reservation::Interval;
 use crate::time::UnixMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,11 +63,16 @@ impl Index {
 
     /// Ranges that end after this unit.
     pub(super) fn beyond(&self, unit: u128) -> impl Iterator<Item = (Interval, &VotedReservation)> {
-        self.starting_in(move |longest| unit.saturating_sub(longest), u128::MAX).filter(move |(range, _)| range.to() > unit)
+        self.starting_in(move |longest| unit.saturating_sub(longest), u128::MAX)
+            .filter(move |(range, _)| range.to() > unit)
     }
 
     /// Ranges that start in `from(longest)..to`, where `longest` is the length bound of their size class.
-    fn starting_in(&self, from: impl Fn(u128) -> u128, to: u128) -> impl Iterator<Item = (Interval, &VotedReservation)> {
+    fn starting_in(
+        &self,
+        from: impl Fn(u128) -> u128,
+        to: u128,
+    ) -> impl Iterator<Item = (Interval, &VotedReservation)> {
         let starts = self.starts_by_size.iter().flat_map(move |(size, starts_by_size)| {
             let from = from(longest(*size)).min(to);
             starts_by_size.range((from, 0)..(to, 0))
@@ -79,13 +84,19 @@ impl Index {
     fn outside_horizon(&self, at: UnixMillis, horizon_ms: u64) -> impl Iterator<Item = &VotedReservation> {
         let early = self.ages.range(..=(at.minus(horizon_ms), Slot::MAX));
         let late = self.ages.range((at.plus(horizon_ms), 0)..);
-        early.chain(late).filter_map(|(_, slot)| self.reservations.get(slot)).filter(move |v| !v.is_near(at, horizon_ms))
+        early
+            .chain(late)
+            .filter_map(|(_, slot)| self.reservations.get(slot))
+            .filter(move |v| !v.is_near(at, horizon_ms))
     }
 
     /// Units that others reserved within a horizon of `at`. Only each claimant's largest reservation counts.
     pub(super) fn reserved_by_others(&self, claimant: &Claimant, at: UnixMillis, horizon_ms: u64) -> u128 {
-        let outside_horizon: BTreeSet<&Digest> =
-            self.outside_horizon(at, horizon_ms).map(|v| &v.claimant.exclusion_key).filter(|other| **other != claimant.exclusion_key).collect();
+        let outside_horizon: BTreeSet<&Digest> = self
+            .outside_horizon(at, horizon_ms)
+            .map(|v| &v.claimant.exclusion_key)
+            .filter(|other| **other != claimant.exclusion_key)
+            .collect();
         let mut reserved_by_others = self.total.minus(largest_reservation(self.of(claimant)));
         for other in outside_horizon {
             let near = largest_reservation(self.of_exclusion_key(other).filter(|v| v.is_near(at, horizon_ms)));
@@ -99,7 +110,9 @@ impl Index {
         let before = largest_reservation(self.of(&voted.claimant));
         let sort_key = |voted: &VotedReservation| (voted.claimant.request, voted.nth);
         let existing = self.claimants.get(&voted.claimant.exclusion_key).into_iter().flatten();
-        let same = existing.copied().find(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) == sort_key(&voted)));
+        let same = existing
+            .copied()
+            .find(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) == sort_key(&voted)));
         if let Some(same) = same {
             self.remove(same);
         }
@@ -112,7 +125,10 @@ impl Index {
         let (claimant, own) = (voted.claimant.clone(), sort_key(&voted));
         self.reservations.insert(slot, voted);
         let mut slots = self.claimants.remove(&claimant.exclusion_key).unwrap_or_default();
-        let at = slots.iter().filter(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) < own)).count();
+        let at = slots
+            .iter()
+            .filter(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) < own))
+            .count();
         slots.insert(at, slot);
         self.claimants.insert(claimant.exclusion_key, slots);
         self.total = self.total.minus(before).plus(largest_reservation(self.of(&claimant)));

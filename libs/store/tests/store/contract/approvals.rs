@@ -122,7 +122,8 @@ fn rejection_is_final_and_blocks_signing() {
         assert_commits(s, not_rejected(1));
         assert_commits(s, put_verdict(1, "bob", Verdict::Reject, b"b"));
         assert_commits(s, put_verdict(1, "bob", Verdict::Reject, b"another"));
-        let expected = [verdict_row(1, "alice", Verdict::Approve, b"a again"), verdict_row(1, "bob", Verdict::Reject, b"b")];
+        let expected =
+            [verdict_row(1, "alice", Verdict::Approve, b"a again"), verdict_row(1, "bob", Verdict::Reject, b"b")];
         assert_eq!(s.approvals(&tenant(), &request(1)).unwrap(), expected);
         for write in [
             not_rejected(1),

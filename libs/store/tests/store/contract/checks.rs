@@ -9,7 +9,8 @@ use tally_domain::{Digest, Epoch, UnixMillis};
 fn ban_keeps_its_original_cause() {
     for engine in engines() {
         let s = engine.store();
-        let ban = |reason: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), check: reason.into() };
+        let ban =
+            |reason: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), check: reason.into() };
         assert_commits(s, ban("consistency check"));
         assert_commits(s, ban("another"));
         let row = BanRow { key: key("hot"), epoch: Epoch(1), peer: node("n2"), check: "consistency check".into() };
@@ -21,8 +22,12 @@ fn ban_keeps_its_original_cause() {
 fn lifting_a_ban_clears_it_for_the_key_and_peer_in_any_epoch() {
     for engine in engines() {
         let s = engine.store();
-        let ban =
-            |key_name: &str, epoch, peer: &str| Write::Ban { key: key(key_name), epoch, peer: node(peer), check: "check".into() };
+        let ban = |key_name: &str, epoch, peer: &str| Write::Ban {
+            key: key(key_name),
+            epoch,
+            peer: node(peer),
+            check: "check".into(),
+        };
         for (key_name, epoch, peer) in [("hot", 1, "n2"), ("hot", 2, "n2"), ("hot", 1, "n3"), ("cold", 1, "n2")] {
             assert_commits(s, ban(key_name, Epoch(epoch), peer));
         }
@@ -36,7 +41,8 @@ fn lifting_a_ban_clears_it_for_the_key_and_peer_in_any_epoch() {
 fn interrupted_checks_are_counted_by_key_and_peer_and_never_expire() {
     for engine in engines() {
         let s = engine.store();
-        let interrupt = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
+        let interrupt =
+            |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
         let later = 10 * 365 * 24 * 60 * 60 * 1_000;
         for (peer, at) in [("n2", 5), ("n3", 5), ("n2", later)] {
             assert_commits(s, interrupt(peer, at));

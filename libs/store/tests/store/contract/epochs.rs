@@ -43,7 +43,10 @@ fn epoch_write(record: &KeyRecord, write: EpochWrite) -> Write {
 }
 
 fn prepare(record: &KeyRecord, share: &[u8]) -> Write {
-    epoch_write(record, EpochWrite::Prepare { from: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() })
+    epoch_write(
+        record,
+        EpochWrite::Prepare { from: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() },
+    )
 }
 
 fn epoch_vote(record: &KeyRecord, holds: bool) -> Write {
@@ -65,8 +68,15 @@ fn a_share_with_a_vote_stays_until_its_epoch_or_a_later_one_is_certified() {
         let s = engine.store();
         commit(s, vec![put(&first, b"one"), prepare(&dropped, b"dropped"), prepare(&second, b"two")]).unwrap();
         assert_conflicts(s, epoch_vote(&dropped, true), Conflict::EpochTaken);
-        commit(s, vec![epoch_vote(&second, true), epoch_write(&second, EpochWrite::Discard), epoch_write(&second, EpochWrite::Erased)])
-            .unwrap();
+        commit(
+            s,
+            vec![
+                epoch_vote(&second, true),
+                epoch_write(&second, EpochWrite::Discard),
+                epoch_write(&second, EpochWrite::Erased),
+            ],
+        )
+        .unwrap();
         for other in [prepare(&dropped, b"again"), prepare(&second, b"again"), epoch_vote(&dropped, false)] {
             assert_conflicts(s, other, Conflict::EpochTaken);
         }

@@ -52,7 +52,10 @@ fn write_batch_rolls_back_when_its_key_is_frozen() {
         assert_commits(s, reserve_id(1));
         assert_commits(s, vote(1, b"vote"));
         assert_commits(s, freeze(&name("node-1", 1), &of_key("hot")));
-        let batch = WriteBatch { writes: vec![unfrozen("hot"), release(1, b"partial")], log_entries: vec![b"released".to_vec()] };
+        let batch = WriteBatch {
+            writes: vec![unfrozen("hot"), release(1, b"partial")],
+            log_entries: vec![b"released".to_vec()],
+        };
         let refused = wait(s.commit(batch)).unwrap_err();
         assert_eq!(refused, StoreError::Conflict(frozen(&name("node-1", 1), &of_key("hot"))));
         assert!(matches!(s.attempts(&tenant(), &request(1)).unwrap()[0].state, AttemptState::Voted(_)));
@@ -71,7 +74,10 @@ fn batches_after_a_freeze_in_the_same_transaction_are_rejected() {
         let votes: Vec<_> = (0..60)
             .map(|n| {
                 if n == 30 {
-                    drop(s.commit(WriteBatch { writes: vec![freeze(&name("node-1", 1), &Scope::All)], log_entries: vec![] }));
+                    drop(s.commit(WriteBatch {
+                        writes: vec![freeze(&name("node-1", 1), &Scope::All)],
+                        log_entries: vec![],
+                    }));
                 }
                 s.commit(WriteBatch { writes: vec![unfrozen("hot"), vote(n, b"vote")], log_entries: vec![vec![0]] })
             })

@@ -8,11 +8,11 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::HashSet;
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
-use tally_domain::reservation::Claimant;
 use tally_domain::detached::ContentId;
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::*;
+use tally_domain::reservation::Claimant;
 use tally_domain::*;
 
 const SEEDS: u64 = 12;
@@ -146,7 +146,16 @@ impl WriteGenerator {
             0..4 => {
                 let (intent, owner, expires_at) = (envelope, node(self.pick(NODES)), at.plus(self.below(20_000)));
                 let (bundle, summary) = (self.digest(), self.digest());
-                ApprovalWrite::MarkPending(PendingApprovalRow { tenant, request, intent, owner, bundle, summary, expires_at, at })
+                ApprovalWrite::MarkPending(PendingApprovalRow {
+                    tenant,
+                    request,
+                    intent,
+                    owner,
+                    bundle,
+                    summary,
+                    expires_at,
+                    at,
+                })
             }
             4..8 => {
                 let approver = ApproverName::parse(self.pick(["alice", "bob"])).unwrap();
@@ -169,7 +178,11 @@ impl WriteGenerator {
         let charge = Charge { limit, bucket, max, window_ms: 20_000, amount };
         let reservation = BucketReservation::new(&charge, vec![Interval::new(from, from + amount).unwrap()]).unwrap();
         let by = Claimant::of_intent(&tenant, request, &self.digest());
-        Write::ReserveBudget { tenant, claimant: by, reservations: Reservations::new(self.now, vec![reservation]).unwrap() }
+        Write::ReserveBudget {
+            tenant,
+            claimant: by,
+            reservations: Reservations::new(self.now, vec![reservation]).unwrap(),
+        }
     }
 
     fn key(&mut self, request: RequestId) -> Write {
@@ -184,7 +197,10 @@ impl WriteGenerator {
 
     fn retirement(&mut self) -> RetirementWrite {
         match self.below(4) {
-            0 => RetirementWrite::Certified { stage: self.pick([KeyRetirement::Retire, KeyRetirement::Destroy]), certificate: self.bytes() },
+            0 => RetirementWrite::Certified {
+                stage: self.pick([KeyRetirement::Retire, KeyRetirement::Destroy]),
+                certificate: self.bytes(),
+            },
             1 => RetirementWrite::Destroyable,
             2 => RetirementWrite::EraseShare,
             _ => RetirementWrite::Erased,

@@ -6,9 +6,9 @@ use crate::helpers::replay::ReplayedDir;
 use crate::helpers::*;
 use proptest::prelude::*;
 use std::path::Path;
-use tally_domain::reservation::{Claimant, ReservationConflict, BucketLedger, horizon_ms};
-use tally_domain::ports::store::{Conflict, WriteBatch, Store, StoreError, Write};
-use tally_domain::{Charge, Reservations, Digest, Interval, LimitId, BucketReservation, BucketId, UnixMillis};
+use tally_domain::ports::store::{Conflict, Store, StoreError, Write, WriteBatch};
+use tally_domain::reservation::{BucketLedger, Claimant, ReservationConflict, horizon_ms};
+use tally_domain::{BucketId, BucketReservation, Charge, Digest, Interval, LimitId, Reservations, UnixMillis};
 use tally_store::SqliteStore;
 
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
@@ -64,13 +64,15 @@ fn i5_lowered_limit_counts_reservations_beyond_the_new_maximum() {
         take(2, under_limit(5_000, 1_700, 2_000)).unwrap();
         take(3, under_limit(5_000, 3_400, 3_700)).unwrap();
         take(4, under_limit(1_200, 500, 600)).unwrap();
-        let lowered = StoreError::Conflict(Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered });
+        let lowered =
+            StoreError::Conflict(Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered });
         assert_eq!(take(5, under_limit(1_200, 600, 601)), Err(lowered));
         take(5, under_limit(1_201, 600, 601)).unwrap();
     }
 }
 
-/// Two intents under one id, signed with the help of a voter that was made to forget the first, would take the limit twice.
+/// Two intents under one id, signed with the help of a voter that was made to forget the first, would take the limit
+/// twice.
 #[test]
 fn vote_outside_an_attempt_binds_the_request_id_even_after_its_reservation_is_pruned() {
     for engine in engines() {
@@ -103,7 +105,10 @@ fn single_use_reservation_is_shared_with_another_request_but_not_with_a_conflict
         assert_commits(s, write(again.clone(), &[(0, 8)]));
         assert_conflicts(s, write(by(3), &[(7, 9)]), range_taken(bucket(1), 0, 8));
         let memory = s.bucket(&bucket(1)).unwrap();
-        assert_eq!((memory.reserved_by_others(&by(3), NOW, WINDOW), memory.reserved_by_others(&again, NOW, WINDOW)), (8, 0));
+        assert_eq!(
+            (memory.reserved_by_others(&by(3), NOW, WINDOW), memory.reserved_by_others(&again, NOW, WINDOW)),
+            (8, 0)
+        );
     }
 }
 
@@ -136,7 +141,11 @@ fn reservation_is_atomic_across_its_limit_buckets() {
     for engine in engines() {
         let s = engine.store();
         assert_commits(s, reserve(1, NOW, vec![in_bucket(2, &[(0, 10)])]));
-        assert_conflicts(s, reserve(2, NOW, vec![in_bucket(1, &[(0, 5)]), in_bucket(2, &[(9, 12)])]), range_taken(bucket(2), 0, 10));
+        assert_conflicts(
+            s,
+            reserve(2, NOW, vec![in_bucket(1, &[(0, 5)]), in_bucket(2, &[(9, 12)])]),
+            range_taken(bucket(2), 0, 10),
+        );
         assert_eq!(s.bucket(&bucket(1)).unwrap(), BucketLedger::default());
         assert_commits(s, reserve(2, NOW, vec![in_bucket(1, &[(0, 5)]), in_bucket(2, &[(10, 13)])]));
         assert_eq!(s.bucket(&bucket(2)).unwrap().len(), 2);
@@ -161,7 +170,11 @@ fn overlap_with_the_last_unit_of_the_longest_range_is_detected() {
     for engine in engines() {
         let s = engine.store();
         assert_commits(s, reserve(1, NOW, vec![in_bucket(1, &[(0, u128::MAX - 1)])]));
-        assert_conflicts(s, reserve(2, NOW, vec![in_bucket(1, &[(u128::MAX - 2, u128::MAX)])]), range_taken(bucket(1), 0, u128::MAX - 1));
+        assert_conflicts(
+            s,
+            reserve(2, NOW, vec![in_bucket(1, &[(u128::MAX - 2, u128::MAX)])]),
+            range_taken(bucket(1), 0, u128::MAX - 1),
+        );
         assert_commits(s, reserve(2, NOW, vec![in_bucket(1, &[(u128::MAX - 1, u128::MAX)])]));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::key::end::{RetirementState, KeyRetirement};
+use tally_domain::key::end::{KeyRetirement, RetirementState};
 use tally_domain::ports::store::RetirementWrite::{Destroyable, EraseShare, Erased};
 use tally_domain::ports::store::*;
 use tally_domain::*;
@@ -27,7 +27,8 @@ fn share(name: &str) -> Write {
 fn retired_key_cannot_be_used_or_receive_a_share() {
     for mut engine in engines() {
         let usable = |name| Write::Freeze(FreezeWrite::NotFrozen { key: key(name) });
-        commit(engine.store(), vec![usable("hot"), vote(1, b"yes"), certified(KeyRetirement::Retire, b"votes")]).unwrap();
+        commit(engine.store(), vec![usable("hot"), vote(1, b"yes"), certified(KeyRetirement::Retire, b"votes")])
+            .unwrap();
         let s = engine.restart();
         assert_eq!(commit(s, vec![usable("hot"), release(1, b"partial")]), Err(Conflict::Retired.into()));
         assert_conflicts(s, share("hot"), Conflict::KeyExists);
@@ -47,7 +48,10 @@ fn erasing_a_share_requires_a_certificate_and_no_freeze() {
         assert_conflicts(s, hot(Erased), Conflict::NotRetired);
 
         let name = FreezeName { by: node("n2"), id: FreezeId([1; 16]) };
-        assert_commits(s, Write::Freeze(FreezeWrite::Put { name: name.clone(), scope: Scope::All, message: vec![1], at: AT }));
+        assert_commits(
+            s,
+            Write::Freeze(FreezeWrite::Put { name: name.clone(), scope: Scope::All, message: vec![1], at: AT }),
+        );
         assert_commits(s, certified(KeyRetirement::Destroy, b"destroy"));
         for write in [Destroyable, EraseShare] {
             assert_conflicts(s, hot(write), Conflict::Frozen(name.clone(), Scope::All));
@@ -59,7 +63,8 @@ fn erasing_a_share_requires_a_certificate_and_no_freeze() {
         assert_eq!(shares, [b"sealed".to_vec(), Vec::new()]);
 
         commit(s, vec![certified(KeyRetirement::Retire, b"late"), certified(KeyRetirement::Destroy, b"late")]).unwrap();
-        let row = RetirementRow { key: key("hot"), state: RetirementState::Destroyed, certificate: b"destroy".to_vec() };
+        let row =
+            RetirementRow { key: key("hot"), state: RetirementState::Destroyed, certificate: b"destroy".to_vec() };
         assert_eq!(s.key_retirements().unwrap(), [row]);
     }
 }

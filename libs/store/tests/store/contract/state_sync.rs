@@ -4,10 +4,10 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::inherited::{InheritedRequest, Objection};
-use tally_domain::reservation::{Claimant, ReservationConflict, VotedReservation};
-use tally_domain::ports::store::StateSyncWrite::{AdoptHsmKey, Begin, Finish, PrunedBefore, Name, Progress, Request};
+use tally_domain::ports::store::StateSyncWrite::{AdoptHsmKey, Begin, Finish, Name, Progress, PrunedBefore, Request};
 use tally_domain::ports::store::Write::StateSync;
 use tally_domain::ports::store::*;
+use tally_domain::reservation::{Claimant, ReservationConflict, VotedReservation};
 use tally_domain::*;
 
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
@@ -29,11 +29,18 @@ fn bound(n: u64, intent: &[u8]) -> InheritedRequest {
 
 fn voted(n: u64, ranges: &[(u128, u128)]) -> VotedReservation {
     let intervals = ranges.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
-    VotedReservation { claimant: Claimant::of_intent(&tenant(), request(n), &Digest([0; 32])), nth: 1, intervals, first: NOW, last: NOW }
+    VotedReservation {
+        claimant: Claimant::of_intent(&tenant(), request(n), &Digest([0; 32])),
+        nth: 1,
+        intervals,
+        first: NOW,
+        last: NOW,
+    }
 }
 
 fn reserve(bucket: BucketId, max: u128, voted: VotedReservation) -> Write {
-    let charge = Charge { limit: LimitId::parse("day").unwrap(), bucket, max, window_ms: 60_000, amount: voted.units() };
+    let charge =
+        Charge { limit: LimitId::parse("day").unwrap(), bucket, max, window_ms: 60_000, amount: voted.units() };
     let reservations = Reservations::new(NOW, vec![BucketReservation::new(&charge, voted.intervals).unwrap()]).unwrap();
     Write::ReserveBudget { tenant: tenant(), claimant: voted.claimant, reservations }
 }
@@ -52,19 +59,30 @@ fn adopt(name: &str, record: &[u8]) -> Write {
 }
 
 fn named(name: &str, source: &str, record: &[u8]) -> StateSyncWrite {
-    Name(SyncedKeyName { name: key(name), sync_source: node(source), record: record.into(), certificate: vec![], intent: vec![] })
+    Name(SyncedKeyName {
+        name: key(name),
+        sync_source: node(source),
+        record: record.into(),
+        certificate: vec![],
+        intent: vec![],
+    })
 }
 
 #[test]
 fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
-    let (usable, unit) = (Write::Freeze(FreezeWrite::NotFrozen { key: key("hot") }), reserve(BUCKET, 9, voted(1, &[(0, 1)])));
-    let binding = [reserve_id(1), vote(1, b"yes"), abandon(1, b"never"), unit, in_hsm("jwt", b"a"), share("hot"), usable];
+    let (usable, unit) =
+        (Write::Freeze(FreezeWrite::NotFrozen { key: key("hot") }), reserve(BUCKET, 9, voted(1, &[(0, 1)])));
+    let binding =
+        [reserve_id(1), vote(1, b"yes"), abandon(1, b"never"), unit, in_hsm("jwt", b"a"), share("hot"), usable];
     for mut engine in engines() {
         commit(engine.store(), vec![StateSync(Begin { needed: 2 }), page("n1", 1, None), page("n2", 1, Some(b"on"))])
             .unwrap();
         let s = engine.restart();
         assert_commits(s, StateSync(Begin { needed: 1 }));
-        binding.iter().chain([&StateSync(Finish)]).for_each(|write| assert_conflicts(s, write.clone(), Conflict::Syncing));
+        binding
+            .iter()
+            .chain([&StateSync(Finish)])
+            .for_each(|write| assert_conflicts(s, write.clone(), Conflict::Syncing));
         assert_commits(s, Write::ReserveId(ReserveId { action: Action::Freeze, ..id_reservation(2, b"stop") }));
         assert_commits(s, adopt("restored", b"a"));
 
@@ -121,9 +139,13 @@ fn synced_reservations_conflict_like_local_ones_and_count_once() {
         let reservations = synced.iter().map(|voted| StateSyncWrite::Reservation(BUCKET, voted.clone()));
         sync(s, reservations.chain([PrunedBefore(closed, NOW), PrunedBefore(closed, UnixMillis(0))]));
         let memory = s.bucket(&BUCKET).unwrap();
-        assert_eq!(Vec::from_iter(memory.own(&later.claimant)), [&later, &VotedReservation { nth: 2, ..synced[2].clone() }]);
-        let refuses =
-            |bucket, max, range, why| assert_conflicts(s, reserve(bucket, max, voted(3, &[range])), Conflict::Reservation { bucket, cause: why });
+        assert_eq!(
+            Vec::from_iter(memory.own(&later.claimant)),
+            [&later, &VotedReservation { nth: 2, ..synced[2].clone() }]
+        );
+        let refuses = |bucket, max, range, why| {
+            assert_conflicts(s, reserve(bucket, max, voted(3, &[range])), Conflict::Reservation { bucket, cause: why })
+        };
         refuses(BUCKET, 100, (5, 7), ReservationConflict::Overlap(Interval::new(3, 6).unwrap()));
         refuses(closed, 100, (5, 7), ReservationConflict::Pruned);
         // The two requests hold 5 and 3 of a limit that is lowered to 10.
@@ -167,8 +189,10 @@ fn pagination_returns_each_row_once_and_complete() {
     let [sqlite, journal] = engines().map(|engine| {
         let s = engine.store();
         sync(s, (10..15).map(|n| Request(bound(n, b"told"))).chain([named("b", "n1", b"a"), named("d", "n1", b"a")]));
-        let of_other = Write::ReserveId(ReserveId { tenant: Tenant::parse("globex").unwrap(), ..id_reservation(0, b"x") });
-        commit(s, vec![of_other, reserve_id(9), complete(9, b"done"), share("a"), in_hsm("b", b"a"), share("c")]).unwrap();
+        let of_other =
+            Write::ReserveId(ReserveId { tenant: Tenant::parse("globex").unwrap(), ..id_reservation(0, b"x") });
+        commit(s, vec![of_other, reserve_id(9), complete(9, b"done"), share("a"), in_hsm("b", b"a"), share("c")])
+            .unwrap();
         for (n, bucket, nth) in (1..=8).flat_map(|n| [(n, 1, 0), (n, 1, 1), (n, 2, 0)]) {
             let ranges: Vec<_> =
                 (0..n).map(|i| 1_000 * n + 500 * nth + 50 * i).map(|at| (at, at + 1 + at % 40)).collect();
@@ -179,8 +203,12 @@ fn pagination_returns_each_row_once_and_complete() {
         assert_commits(s, Write::NameBucket(NamedBucket { bucket: BUCKET, limit: LimitId::parse("day").unwrap(), by }));
         (
             paged::<RequestIdRow>(|last, n| s.list_request_ids(last.map(|row| (&row.tenant, &row.request)), n)),
-            paged::<InheritedRequest>(|last, n| s.list_inherited_requests(last.map(|row| (&row.tenant, &row.request)), n)),
-            paged::<(BucketId, VotedReservation)>(|last, n| s.list_reservations(last.map(|(bucket, voted)| reservation_key(*bucket, voted)), n)),
+            paged::<InheritedRequest>(|last, n| {
+                s.list_inherited_requests(last.map(|row| (&row.tenant, &row.request)), n)
+            }),
+            paged::<(BucketId, VotedReservation)>(|last, n| {
+                s.list_reservations(last.map(|(bucket, voted)| reservation_key(*bucket, voted)), n)
+            }),
             paged::<BucketRow>(|last, n| s.list_buckets(last.map(|row| row.bucket), n)),
             paged(|last, n| s.list_names(last, n)),
         )

@@ -4,7 +4,7 @@ use super::engines;
 use crate::helpers::*;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    AttemptRow, AttemptState, CheckpointRow, Conflict, RequestState, ReserveId, WriteBatch, Store, StoreError, Write,
+    AttemptRow, AttemptState, CheckpointRow, Conflict, RequestState, ReserveId, Store, StoreError, Write, WriteBatch,
 };
 use tally_domain::{Attempt, ClientId, Digest, Incarnation, Tenant, UnixMillis};
 
@@ -125,7 +125,8 @@ fn requests_are_listed_newest_first_and_per_tenant() {
         elsewhere.tenant = Tenant::parse("globex").unwrap();
         assert_commits(s, Write::ReserveId(elsewhere));
         let rows = |before, limit| s.requests(&tenant(), before, limit).unwrap();
-        let ids = |before, limit| -> Vec<_> { rows(before, limit).into_iter().map(|r| r.reserved_id.request).collect() };
+        let ids =
+            |before, limit| -> Vec<_> { rows(before, limit).into_iter().map(|r| r.reserved_id.request).collect() };
         assert_eq!(ids(None, 10), [request(2), request(1), request(3)]);
         assert_eq!(ids(Some(u64::MAX), 10), ids(None, 10));
         let first = rows(None, 1).remove(0);
@@ -364,7 +365,8 @@ fn write_batch_is_atomic() {
     for engine in engines() {
         let s = engine.store();
         let entries = || vec![b"one".to_vec(), vec![], b"three".to_vec()];
-        let first = wait(s.commit(WriteBatch { writes: vec![reserve_id(1), vote(1, b"yes")], log_entries: entries() })).unwrap();
+        let first = wait(s.commit(WriteBatch { writes: vec![reserve_id(1), vote(1, b"yes")], log_entries: entries() }))
+            .unwrap();
         assert_eq!(first.first_entry, 0);
 
         let writes = vec![reserve_id(2), vote(2, b"yes"), vote(1, b"other"), reserve_id(3)];

@@ -99,7 +99,13 @@ impl BackupDir {
         let image = Box::new(self.key.clone());
         backup(
             &new,
-            BackupWrite::Restore { name: name(), file: Digest::of(b"key"), newest_manifest_at: AT, image, transfers: vec![] },
+            BackupWrite::Restore {
+                name: name(),
+                file: Digest::of(b"key"),
+                newest_manifest_at: AT,
+                image,
+                transfers: vec![],
+            },
         );
         for page in self.key.pages.last().into_iter().chain(self.key.pages.iter().rev()) {
             backup(&new, BackupWrite::RestorePage(name(), self.pages[&page.digest].clone()));

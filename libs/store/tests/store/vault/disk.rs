@@ -47,7 +47,10 @@ fn shredded_data_remains_in_no_file() {
 fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
     let (dir, s) = file_with_domains();
     assert_commits(&s, put(&random(), (0..500).map(|n| new_token(n, n)).collect()));
-    assert_commits(&s, VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }));
+    assert_commits(
+        &s,
+        VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }),
+    );
     let reseal = |n: u64| ResealedCard {
         token: token(n),
         from: DataKeyNumber(1),
@@ -69,7 +72,8 @@ const TOKEN_BYTES_MAX: u64 = 400;
 
 #[test]
 fn card_token_uses_little_disk_space() {
-    for (tokens, customers, label) in [(20_000_u64, None, "without subjects"), (50_000, Some(25_000), "with subjects")] {
+    for (tokens, customers, label) in [(20_000_u64, None, "without subjects"), (50_000, Some(25_000), "with subjects")]
+    {
         let (_dir, path) = database();
         let s = SqliteStore::open(&path).unwrap();
         assert_commits(&s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));

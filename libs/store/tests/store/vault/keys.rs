@@ -6,10 +6,10 @@ use rusqlite::Connection;
 use tally_domain::ports::hsm::IndexKeyId;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::tokens::{
-    CursorWrite, DomainKek, KeyToDestroy, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, ResealedCard, RotationKind,
-    RotationState, TokenConflict, Vault as _, VaultConflict, VaultWrite, WrappedKey,
+    CursorWrite, DomainKek, ImportRow, KekKind, KeyToDestroy, KeyWrite, NewDomain, NewToken, ResealedCard,
+    RotationKind, RotationState, TokenConflict, Vault as _, VaultConflict, VaultWrite, WrappedKey,
 };
-use tally_domain::token::{DataKeyNumber, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain, VersionState};
+use tally_domain::token::{CardToken, DataKeyNumber, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState};
 use tally_domain::{KekNumber, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::rotation::{Rotation, Running};

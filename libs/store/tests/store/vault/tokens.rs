@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tally_domain::ports::store::tokens::{
     KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
 };
-use tally_domain::ports::store::{WriteBatch, Store as _, StoreError, Write};
-use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain};
+use tally_domain::ports::store::{Store as _, StoreError, Write, WriteBatch};
+use tally_domain::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Tenant, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::bind::row_aad;
@@ -133,7 +133,11 @@ fn per_subject_reuse_gives_each_subject_its_own_card_token() {
     let of = |n, owner: Option<&str>| NewToken { subject: owner.map(subject), ..new_token(n, 1) };
     assert_commits(&s, put(&reusing(), vec![of(1, Some("a")), of(2, Some("b")), of(3, None)]));
     for (n, owner, first) in [(4, Some("a"), 1), (5, Some("b"), 2), (6, None, 3)] {
-        assert_conflicts(&s, put(&reusing(), vec![of(n, owner)]), conflict_at(0, TokenConflict::Fingerprint(token(first))));
+        assert_conflicts(
+            &s,
+            put(&reusing(), vec![of(n, owner)]),
+            conflict_at(0, TokenConflict::Fingerprint(token(first))),
+        );
     }
     assert_eq!(of_card(&s, &reusing(), 1, 1).len(), 3);
     let of_a = s.tokens_of_card(&reusing(), (IndexKeyNumber(1), fingerprint(1)), Some(&subject("a")), 9).unwrap();
@@ -314,7 +318,10 @@ fn swapped_rows_fail_to_decrypt() {
     assert_eq!((open(1), open(2)), (None, None));
     // Changing only a row's key version number makes decryption fail.
     assert_commits(&s, put(&random(), vec![seal(3, b"378282246310005")]));
-    assert_commits(&s, VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }));
+    assert_commits(
+        &s,
+        VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }),
+    );
     assert_eq!(raw.execute("UPDATE token SET data_key = 2 WHERE token = ?1", [token(3).as_str()]).unwrap(), 1);
     assert_eq!((row(&s, &random(), 3).sealed.unwrap().key, open(3)), (DataKeyNumber(2), None));
 }

@@ -1,7 +1,7 @@
 //! The counterexamples of the model in `signer/tests/claims/roster_change.rs`, run against the production code. Node 1
 //! is malicious, and the limit has budget for only one of the requests A and B.
 
-use super::{activate, submit, finish_sync, limited, n, run_only, replace, with_malicious_node};
+use super::{activate, finish_sync, limited, n, replace, run_only, submit, with_malicious_node};
 use crate::TWO_OF_THREE;
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
 use tally_domain::dsse::Envelope;
@@ -12,9 +12,14 @@ use tally_sim::world::identity;
 use tally_sim::{Cluster, Faults, Genesis, Guard};
 
 /// Runs a schedule and returns the invariant violations.
-fn violations(witnesses: u8, disabled: Option<Guard>, schedule: impl Fn(&mut Cluster, &Genesis, &[Envelope; 2])) -> String {
+fn violations(
+    witnesses: u8,
+    disabled: Option<Guard>,
+    schedule: impl Fn(&mut Cluster, &Genesis, &[Envelope; 2]),
+) -> String {
     let genesis = limited(witnesses, 9);
-    let (mut cluster, requests) = (with_malicious_node(&genesis, 1), [1, 2].map(|id| genesis.world.note(id, "nine byte")));
+    let (mut cluster, requests) =
+        (with_malicious_node(&genesis, 1), [1, 2].map(|id| genesis.world.note(id, "nine byte")));
     disabled.into_iter().for_each(|guard| cluster.switch_off(guard));
     schedule(&mut cluster, &genesis, &requests);
     cluster.verify(&genesis, &requests, |name| *name != n(1));
@@ -93,7 +98,8 @@ fn rollback_with_a_lost_node_and_a_malicious_node_breaks_three_nodes_but_not_fiv
     assert_eq!(violations(2, None, schedule), "");
 }
 
-/// Whether these votes certify a bundle that replaces a node. The simulator activates bundles without votes, so they are cast here.
+/// Whether these votes certify a bundle that replaces a node. The simulator activates bundles without votes, so they
+/// are cast here.
 fn certifies_removal(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
     let active = &genesis.world.bundle;
     let (cluster, bundle) = (&active.roster().cluster, BundleName { version: 2, digest: Digest([gone; 32]) });

@@ -1,6 +1,6 @@
 //! The data that a new machine accepts from its sync sources, and the harm that a malicious source can do.
 
-use super::{WINDOW_MS, activate, submit, limited, n, run_only, replace};
+use super::{WINDOW_MS, activate, limited, n, replace, run_only, submit};
 use crate::{THREE_OF_FIVE, TWO_OF_THREE};
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -8,10 +8,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::cell::RefCell;
 use tally_domain::approval::Verdict;
 use tally_domain::inherited::{InheritedRequest, Objection};
-use tally_domain::reservation::horizon_ms;
 use tally_domain::key::{KeyCertificate, KeyRecord};
+use tally_domain::reservation::horizon_ms;
 use tally_domain::{
-    Digest, Epoch, Incarnation, KeyName, NodeName, ApproverName, Reason, RequestId, Scope, Tenant, Threshold,
+    ApproverName, Digest, Epoch, Incarnation, KeyName, NodeName, Reason, RequestId, Scope, Tenant, Threshold,
 };
 use tally_signer::boot::UncertifiedBootKey;
 use tally_signer::state_sync::page::{KeyEntry, Page};
@@ -35,7 +35,9 @@ fn certified(record: &KeyRecord) -> KeyEntry {
 fn accepted_records(genesis: &Genesis, reported: &[(u8, Option<&KeyEntry>)]) -> Vec<Vec<u8>> {
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     for (sync_source, name) in reported.iter().map(|(sync_source, name)| (n(*sync_source), name.cloned())) {
-        cluster.falsify_pages(&sync_source, move |page| page.names = page.names.iter().flat_map(|_| name.clone()).collect());
+        cluster.falsify_pages(&sync_source, move |page| {
+            page.names = page.names.iter().flat_map(|_| name.clone()).collect()
+        });
     }
     replace(&mut cluster, 3);
     cluster.journal(&n(3)).keys().map(|(_, key)| key.record).collect()
@@ -94,7 +96,8 @@ fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_a
     cluster.run();
     cluster.freeze(&n(2), &world.freeze(2, &Scope::All));
     cluster.run();
-    let objection = Some(Objection { rejected_by: ApproverName::parse("bob").ok(), envelope: rejection.encode_to_vec() });
+    let objection =
+        Some(Objection { rejected_by: ApproverName::parse("bob").ok(), envelope: rejection.encode_to_vec() });
     let other = InheritedRequest::new(tenant.clone(), RequestId([3; 16]), Digest([3; 32]));
     let forged = InheritedRequest { objection: objection.clone(), ..other.clone() }.to_bytes();
     cluster.falsify_pages(&n(1), move |page| page.requests = vec![forged.clone()]);

@@ -2,7 +2,7 @@
 
 use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
 use crate::approval::Verdict;
-use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, RequestState, PendingApprovalRow};
+use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, PendingApprovalRow, RequestState};
 use crate::reason::Reason;
 
 pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
@@ -36,7 +36,8 @@ fn record_verdict<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
     }
     let mut edits = Vec::new();
     // An approver's first rejection is never replaced, because it may already have been sent to other nodes.
-    if !tables.verdicts(request)?.iter().any(|stored| stored.approver == row.approver && stored.verdict == row.verdict) {
+    if !tables.verdicts(request)?.iter().any(|stored| stored.approver == row.approver && stored.verdict == row.verdict)
+    {
         edits.push(Edit::Store);
     }
     if !completed {

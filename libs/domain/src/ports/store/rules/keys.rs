@@ -5,7 +5,7 @@ use super::freezes::require_unfrozen;
 use super::{Edit, Edits, Tables, require, store, unchanged};
 use crate::key::KeyState;
 use crate::key::end::{RetirementState, key_digest};
-use crate::ports::store::{Conflict, KekWrite, RetirementWrite, KeyRow};
+use crate::ports::store::{Conflict, KekWrite, KeyRow, RetirementWrite};
 use crate::{KekNumber, KekState, KeyName, RequestId};
 
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
@@ -21,7 +21,10 @@ pub fn activate(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'st
 
 pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -> Edits<'a> {
     require(tables.hsm_key(name)?.is_none(), Conflict::KeyExists)?;
-    require(row.sealed_share.is_empty() || tables.retirement_state(name)? < Some(RetirementState::Destroying), Conflict::Retired)?;
+    require(
+        row.sealed_share.is_empty() || tables.retirement_state(name)? < Some(RetirementState::Destroying),
+        Conflict::Retired,
+    )?;
     if let Some(stored) = tables.key(name)? {
         require(key_digest(&stored.record) == key_digest(&row.record), Conflict::KeyExists)?;
         require(stored.record == row.record, Conflict::StaleEpoch)?;

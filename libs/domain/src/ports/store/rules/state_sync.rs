@@ -3,9 +3,11 @@
 
 use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
 use crate::inherited::InheritedRequest;
-use crate::reservation::VotedReservation;
 use crate::key::KeyRecord;
-use crate::ports::store::{ApprovalWrite, Conflict, FreezeWrite, StateSyncWrite, RetirementWrite, SyncedKeyName, Write};
+use crate::ports::store::{
+    ApprovalWrite, Conflict, FreezeWrite, RetirementWrite, StateSyncWrite, SyncedKeyName, Write,
+};
+use crate::reservation::VotedReservation;
 use crate::{Action, KeyName};
 
 /// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
@@ -18,7 +20,10 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
     match write {
         Write::ReserveId(id) => {
             let inherited = tables.inherited_request((&id.tenant, &id.request))?;
-            Ok(require(inherited.is_none_or(|inherited| inherited.intent == Some(id.intent_digest)), Conflict::RequestDigest)?)
+            Ok(require(
+                inherited.is_none_or(|inherited| inherited.intent == Some(id.intent_digest)),
+                Conflict::RequestDigest,
+            )?)
         }
         Write::Vote { attempt, .. } => {
             let inherited = require_open(tables, (&attempt.tenant, &attempt.request))?;
@@ -37,7 +42,8 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
         Write::PutHsmKey { name, record, .. } => require_name(tables, name, |synced| synced.record == *record),
         // A retried key generation produces a different record.
         Write::PutPendingKey { name, request, .. } => require_name(tables, name, |synced| {
-            synced.certificate.is_empty() && KeyRecord::from_bytes(&synced.record).is_ok_and(|r| r.request_id == *request)
+            synced.certificate.is_empty()
+                && KeyRecord::from_bytes(&synced.record).is_ok_and(|r| r.request_id == *request)
         }),
         _ => Ok(()),
     }
@@ -106,12 +112,17 @@ pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
     }
 }
 
-/// Returns the record to store for a [`StateSyncWrite::Reservation`], given the claimant's existing reservations on the limit
-/// bucket. A reservation that several sync sources report is stored once.
+/// Returns the record to store for a [`StateSyncWrite::Reservation`], given the claimant's existing reservations on the
+/// limit bucket. A reservation that several sync sources report is stored once.
 pub fn merge_synced_reservation(stored: &[VotedReservation], synced: &VotedReservation) -> VotedReservation {
     let own = || stored.iter().filter(|stored| stored.claimant == synced.claimant);
     match own().find(|stored| stored.intervals == synced.intervals) {
-        Some(same) => VotedReservation { first: same.first.min(synced.first), last: same.last.max(synced.last), ..same.clone() },
-        None => VotedReservation { nth: own().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1), ..synced.clone() },
+        Some(same) => {
+            VotedReservation { first: same.first.min(synced.first), last: same.last.max(synced.last), ..same.clone() }
+        }
+        None => VotedReservation {
+            nth: own().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1),
+            ..synced.clone()
+        },
     }
 }

@@ -6,10 +6,10 @@ use crate::inherited::InheritedRequest;
 use crate::key::end::RetirementState;
 use crate::ports::hsm::KekId;
 use crate::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, StateSyncRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead,
-    RequestRow, StoreError, SyncSourceRow, SyncedKeyName,
+    ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
+    StateSyncRow, StoreError, SyncSourceRow, SyncedKeyName,
 };
-use crate::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, ApproverName, Scope};
+use crate::{ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
 
 /// The outcome of a read, which fails if the engine does or a row is corrupt.
 pub type Read<T> = Result<T, StoreError>;

@@ -7,9 +7,10 @@
 
 use super::require;
 use crate::ports::store::tokens::{
-    DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, ResealedCard, RotationState, TokenConflict, VaultConflict,
+    DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, ResealedCard, RotationState, TokenConflict,
+    VaultConflict,
 };
-use crate::token::{DataKeyNumber, DomainState, IndexKeyNumber, StoredState, CardToken};
+use crate::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, StoredState};
 use crate::{KekNumber, UnixMillis};
 
 /// The domain states in which a write is allowed.
@@ -26,7 +27,9 @@ pub enum RequiredDomainState {
 /// Checks the state of a write's domain.
 pub fn check_domain(state: DomainState, required: RequiredDomainState) -> Result<(), VaultConflict> {
     match (required, state) {
-        (RequiredDomainState::Active | RequiredDomainState::NotDeleted, DomainState::Deleted) => Err(VaultConflict::Deleted),
+        (RequiredDomainState::Active | RequiredDomainState::NotDeleted, DomainState::Deleted) => {
+            Err(VaultConflict::Deleted)
+        }
         (RequiredDomainState::Active, DomainState::Suspended) => Err(VaultConflict::Suspended),
         (RequiredDomainState::Deleted, DomainState::Active | DomainState::Suspended) => Err(VaultConflict::NotDeleted),
         (RequiredDomainState::Active, DomainState::Active)
@@ -62,7 +65,10 @@ pub fn check_new_token(
     let indexed = new.fingerprints.len() == index_keys.len()
         && index_keys.iter().all(|key| new.fingerprints.iter().any(|(under, _)| under == key));
     require(sealed && indexed, TokenConflict::Keys)?;
-    require(data_key.is_none_or(|key| key.seal_count.saturating_add(earlier) < DATA_KEY_SEALS_MAX), TokenConflict::Spent)
+    require(
+        data_key.is_none_or(|key| key.seal_count.saturating_add(earlier) < DATA_KEY_SEALS_MAX),
+        TokenConflict::Spent,
+    )
 }
 
 /// Rows must be re-encrypted under the current data key, within its encryption limit.

@@ -6,7 +6,7 @@ use crate::ids::{NodeName, RequestId, Subject};
 use crate::ports::store::hsm_backup::HsmBackupStore;
 use crate::time::UnixMillis;
 use crate::token::{
-    DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain, VersionState,
+    CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState,
 };
 
 /// A domain as stored.

@@ -1,0 +1,39 @@
+//! Deprecated names that released programs import. They are re-exports, because a type alias cannot be used as a
+//! tuple constructor or to import variants.
+
+/// Deprecated name of [`crate::Acknowledgements`].
+pub use crate::Acknowledgements as Told;
+/// Deprecated name of [`crate::ApprovalInfo`].
+pub use crate::ApprovalInfo as SaidInfo;
+/// Deprecated name of [`crate::BoundPlaintext`].
+pub use crate::BoundPlaintext as Plain;
+/// Deprecated name of [`crate::BucketInfo`].
+pub use crate::BucketInfo as LineInfo;
+/// Deprecated name of [`crate::BucketUsage`].
+pub use crate::BucketUsage as Stands;
+/// Deprecated name of [`crate::DecisionInfo`].
+pub use crate::DecisionInfo as DecidedInfo;
+/// Deprecated name of [`crate::EvaluationInfo`].
+pub use crate::EvaluationInfo as JudgementInfo;
+/// Deprecated name of [`crate::ExplanationInfo`].
+pub use crate::ExplanationInfo as ExplainedInfo;
+/// Deprecated name of [`crate::FoundTokens`].
+pub use crate::FoundTokens as Found;
+/// Deprecated name of [`crate::LoggedApproval`].
+pub use crate::LoggedApproval as HeardInfo;
+/// Deprecated name of [`crate::ReportedBan`].
+pub use crate::ReportedBan as HeardBan;
+/// Deprecated name of [`crate::RequestParams`].
+pub use crate::RequestParams as Order;
+/// Deprecated name of [`crate::RequestUpdate`].
+pub use crate::RequestUpdate as Watched;
+/// Deprecated name of [`crate::RetiredKey`].
+pub use crate::RetiredKey as EndedKey;
+/// Deprecated name of [`crate::RetirementAtNode`].
+pub use crate::RetirementAtNode as KeyEndAtNode;
+/// Deprecated name of [`crate::SignedIntent`].
+pub use crate::SignedIntent as SealedIntent;
+/// Deprecated name of [`crate::StateSyncInfo`].
+pub use crate::StateSyncInfo as LearningInfo;
+/// Deprecated name of [`crate::SyncSourceInfo`].
+pub use crate::SyncSourceInfo as TellerInfo;
