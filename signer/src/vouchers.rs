@@ -2,8 +2,8 @@
 //! over the years, and anyone with their keys can forge such a certificate. A node therefore acts on one only when more
 //! than f current machines have signed or sent it, so that one of them is honest.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use tally_domain::boot::{BadSignedMessage, BootCert, SignedMessage};
 use tally_domain::dsse::content_digest;
 use tally_domain::roster::Roster;
@@ -38,7 +38,7 @@ impl Vouchers {
         let content = content_digest(content);
         let current_signers = messages.iter().filter_map(|one| BootCert::verify(one.boot_cert.as_ref()?, roster).ok());
         let mut vouchers: BTreeSet<_> = current_signers.map(|cert| cert.node).collect();
-        let mut sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sent = self.0.lock();
         let peer_digests = sent.entry(from.clone()).or_default();
         if peer_digests.len() >= VOUCHED_MAX {
             return Err(BadSignedMessage::Malformed);
@@ -50,6 +50,6 @@ impl Vouchers {
 
     /// Forgets the certificates sent by a machine that is no longer a member.
     pub fn forget(&self, peer: &NodeName) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(peer);
+        self.0.lock().remove(peer);
     }
 }

@@ -9,8 +9,8 @@ use crate::log::checkpoint;
 use crate::node::{Node, now};
 use crate::pipeline::Call;
 use crate::timings::timings;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use tally_activity::{ActivityError, Index, Language, LogRoot, Period, Report, Scope};
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -69,7 +69,7 @@ fn catch_up<T>(
     then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
 ) -> Result<T, ActivityError> {
     let (path, until) = (node.config.data_dir.join(FILE), Instant::now() + time);
-    let mut cached = node.activity.index.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = node.activity.index.lock();
     let index = cached.take().map_or_else(|| Index::open(&path), Ok)?;
     let index = cached.insert(index);
     let all = tally_events::Filter::new(&[], &[]).map_err(|_| Refusal::from(Reason::Bug))?;

@@ -1,7 +1,8 @@
 //! Caches the home node of each HSM key: the only node that can sign or wrap with it.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tally_domain::KeyName;
 
 /// Maximum number of cached keys. A cache miss costs one extra call.
@@ -14,12 +15,12 @@ pub(crate) struct HomeCache(Arc<Mutex<HashMap<KeyName, Arc<str>>>>);
 impl HomeCache {
     /// The endpoint that last answered for the key.
     pub(crate) fn get(&self, key: &KeyName) -> Option<Arc<str>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+        self.0.lock().get(key).cloned()
     }
 
     /// Remembers the endpoint that answered for the key.
     pub(crate) fn insert(&self, key: &KeyName, endpoint: &Arc<str>) {
-        let mut homes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut homes = self.0.lock();
         if homes.len() >= CACHE_ENTRIES_MAX {
             homes.clear();
         }

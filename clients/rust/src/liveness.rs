@@ -2,8 +2,9 @@
 //! but never responds on them.
 
 use crate::channel::Link;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -85,17 +86,17 @@ pub(crate) struct HungNodes(Arc<Mutex<HashMap<Arc<str>, Instant>>>);
 impl HungNodes {
     /// Remembers that this node hangs.
     pub(crate) fn mark(&self, link: &Link) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(link.endpoint.clone(), Instant::now());
+        self.0.lock().insert(link.endpoint.clone(), Instant::now());
     }
 
     /// Forgets that this node hung, because it has answered.
     pub(crate) fn clear(&self, link: &Link) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&link.endpoint);
+        self.0.lock().remove(&link.endpoint);
     }
 
     /// Returns the indices of all links in the order to try them, with recently hung nodes last.
     pub(crate) fn call_order(&self, links: &[Link]) -> Vec<usize> {
-        let hung = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let hung = self.0.lock();
         let is_hung = |link: &Link| hung.get(&link.endpoint).is_some_and(|since| since.elapsed() < DEMOTION_PERIOD);
         let mut order: Vec<usize> = (0..links.len()).collect();
         order.sort_by_key(|at| links.get(*at).is_some_and(is_hung));

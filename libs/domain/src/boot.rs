@@ -6,9 +6,9 @@ use crate::dsse::{BadSignature, Envelope, SigningKey, VerifyingKey};
 use crate::ids::{ClusterId, Incarnation, NodeName};
 use crate::intent::decode_canonical;
 use crate::roster::Roster;
+use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 /// Deprecated name of [`SignedMessage`].
 pub use self::SignedMessage as Statement;
@@ -109,14 +109,14 @@ pub struct BootCertCache(Mutex<BTreeMap<Digest, (VerifyingKey, BootCert)>>);
 
 impl BootCertCache {
     fn get(&self, envelope: &Digest, roster: &Roster) -> Option<BootCert> {
-        let cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = self.0.lock();
         let (identity, cert) = cache.get(envelope)?;
         let fits = cert.cluster == roster.cluster && roster.node(&cert.node)?.identity == *identity;
         fits.then(|| cert.clone())
     }
 
     fn insert(&self, envelope: Digest, identity: VerifyingKey, cert: BootCert) {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.lock();
         if cache.len() >= BOOT_CACHE_MAX {
             cache.clear();
         }

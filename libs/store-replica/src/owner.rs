@@ -4,9 +4,10 @@ use crate::database::Session;
 use crate::lease::{self, LEASE};
 use crate::status::{self, REPORT_INTERVAL};
 use crate::{JournalKey, Replica, ReplicaError, Status, journal, snapshot};
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tally_domain::ports::store::StoreError;
@@ -125,7 +126,7 @@ impl Ownership {
 
     /// The status of the replicas and the database, refreshed every second.
     pub fn status(&self) -> Status {
-        self.state.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.status.lock().clone()
     }
 
     /// Ends the ownership for everything that shares it. Blocks until the database confirms or times out.
@@ -183,7 +184,7 @@ fn renew_and_report(session: &mut Session, state: &LeaseState, replica: &Replica
     status::report(session, replica, snapshot::position(&replica.store)?)?;
     lease::record_server(session)?;
     let status = status::read(session, replica)?;
-    *state.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    *state.status.lock() = status;
     Ok(())
 }
 

@@ -9,6 +9,7 @@
 //! of those pages, and must stay unchanged until the store is reopened.
 
 use crate::sql::{checkpoint_wal, is_failed_fsync, sqlite_error, truncate_wal};
+use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::Wal;
@@ -16,7 +17,7 @@ use std::ffi::c_int;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use tally_domain::ports::store::StoreError;
 
@@ -77,7 +78,7 @@ impl Checkpointer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Connection> {
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connection.lock()
     }
 
     fn stop_with(&self, connection: &Connection, cause: StoreError) {

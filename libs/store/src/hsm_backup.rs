@@ -9,7 +9,6 @@ use crate::SqliteStore;
 use crate::read::{name, number};
 use crate::sql::{all, column, first, run, sqlite_error};
 use rusqlite::{Connection, params};
-use std::sync::PoisonError;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::hsm_backup::{
     BackupWrite, HsmBackupStore, KeyCopy, KeyImage, RestoreRow, SavedFile, TrackedKey, UnsavedChanges,
@@ -81,14 +80,14 @@ impl HsmBackupStore for SqliteStore {
                    SELECT name, NULL, 1, 1 FROM (SELECT name FROM token_domain UNION SELECT kek FROM kek_version)
                    WHERE name NOT IN (SELECT name FROM backup_key)
                    ORDER BY 1";
-        all(&self.exporter.lock().unwrap_or_else(PoisonError::into_inner), sql, [], |row| {
+        all(&self.exporter.lock(), sql, [], |row| {
             let file = column::<Option<[u8; 32]>>(row, 1)?.map(Digest);
             Ok(TrackedKey { name: name(row, 0)?, file, changed: column(row, 2)?, needs_maintenance: column(row, 3)? })
         })
     }
 
     fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
-        let mut connection = self.exporter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.exporter.lock();
         let snapshot = connection.transaction().map_err(sqlite_error)?;
         export::unsaved(&snapshot, name, pages_max)
     }

@@ -38,10 +38,11 @@ mod writer;
 
 use checkpointer::Checkpointer;
 use open::StoreParts;
+use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
@@ -114,9 +115,9 @@ impl SqliteStore {
         })
     }
 
-    /// The connection for reads. Nothing is left half-done on it by a reader that panicked, so poison is ignored.
+    /// The connection for reads.
     fn reader(&self) -> MutexGuard<'_, Connection> {
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reader.lock()
     }
 }
 

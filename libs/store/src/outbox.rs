@@ -3,8 +3,8 @@
 use crate::SqliteStore;
 use crate::read::{self, action, name, number};
 use crate::sql::{all, column, first, run};
+use parking_lot::MutexGuard;
 use rusqlite::{Connection, params};
-use std::sync::{MutexGuard, PoisonError};
 use tally_domain::ports::store::{Outbox, RequestOrigin, SinkRow, StoreError};
 use tally_domain::{Digest, FreezeName, RequestId, Scope, SinkName, Tenant, UnixMillis};
 
@@ -18,7 +18,7 @@ pub fn put(c: &Connection, row: &SinkRow) -> Result<(), StoreError> {
 
 impl SqliteStore {
     fn outbox(&self) -> MutexGuard<'_, Connection> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock()
     }
 }
 

@@ -147,7 +147,7 @@ impl Vault for SqliteStore {
 
     fn purge_wal(&self) -> Result<(), StoreError> {
         // The checkpoint would block all writes while it waits for the copy, and then fail.
-        if matches!(self.copy_lock.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
+        if self.copy_lock.is_locked() {
             return Err(StoreError::Unavailable { detail: "the file is being copied; try again".into() });
         }
         self.checkpointer.truncate_wal()

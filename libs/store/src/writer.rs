@@ -7,9 +7,10 @@ use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
 use crate::sql::{is_failed_fsync, restart_transaction, sqlite_error};
 use futures_channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{Committed, StoreError, WriteBatch};
@@ -97,10 +98,9 @@ impl Writer {
         Ok(Self { queue: Some(queue), thread: Some(thread), handle })
     }
 
-    /// Locks the connection between two group commits. A panic rolls back its transaction, so mutex poisoning is
-    /// ignored.
+    /// Locks the connection between two group commits. A panic rolls back its transaction.
     pub fn handle(&self) -> MutexGuard<'_, WriteHandle> {
-        self.handle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handle.lock()
     }
 
     /// Queues a write batch immediately. The future completes when the batch is durable or refused.
@@ -135,7 +135,7 @@ const WRITER_DIED: &str = "the writing thread has died; restart the node";
 
 fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
     while let Ok(first) = jobs.recv() {
-        let mut handle = handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handle = handle.lock();
         let (batches, replies): (Vec<_>, Vec<_>) =
             std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.batch, job.reply)).unzip();
         let outcome = match checkpointer.stopped() {

@@ -7,8 +7,8 @@ use crate::fault::{Fault, Misuse};
 use crate::frost::Ed25519;
 use frost_core::{Field as _, Group as _, Scalar, VerifyingKey};
 use frost_ed25519::{Ed25519Group, Ed25519ScalarField};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use tally_domain::{DerivationPath, Digest};
 
 /// Maximum number of cached root keys, at 200 bytes each. The cache is cleared when it overflows.
@@ -19,7 +19,7 @@ static ROOTS: Mutex<BTreeMap<Vec<u8>, VerifyingKey<Ed25519>>> = Mutex::new(BTree
 
 /// Refuses the identity, points with torsion and non-canonical encodings.
 fn read_root(bytes: &[u8]) -> Result<VerifyingKey<Ed25519>, Fault> {
-    let roots = || ROOTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let roots = || ROOTS.lock();
     if let Some(root) = roots().get(bytes) {
         return Ok(*root);
     }

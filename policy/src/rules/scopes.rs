@@ -12,8 +12,8 @@ use super::conditions::absent_attribute;
 use crate::error::Problem;
 use cedar_policy::pst::{self, ActionConstraint, Effect, PrincipalConstraint, ResourceConstraint, Template};
 use cedar_policy::{AuthorizationError, Authorizer, Entities, EntityUid, Policy, PolicyId, PolicySet, Request};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
 
 /// The maximum number of cached combinations of client, action and key, at about 500 bytes each. The cache is cleared
 /// when it is full.
@@ -97,7 +97,7 @@ impl Scopes {
     /// Evaluates all rules. `entities` are the bundle's, and so are the same on every call.
     pub(super) fn evaluate(&self, request: &Request, entities: &Entities) -> MatchResult {
         let mut matched = MatchResult::default();
-        let matching = || self.matching.lock().unwrap_or_else(PoisonError::into_inner);
+        let matching = || self.matching.lock();
         let cache_key = [request.principal(), request.action(), request.resource()].map(Option::<&_>::cloned);
         let cached = matching().get(&cache_key).cloned();
         let scopes = cached.unwrap_or_else(|| {

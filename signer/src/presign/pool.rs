@@ -2,8 +2,9 @@
 //! only in memory and are never written to disk.
 
 use crate::session::Members;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, Epoch, KeyName, NodeName, Reason, Refusal, Scheme, UnixMillis};
 use tally_mpc::Presigned;
@@ -147,7 +148,7 @@ impl Pool {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Records that this node leads a signature. This raises the target by one for the lifetime of a presignature.

@@ -4,8 +4,9 @@
 //! before anyone has voted, so neither reserves budget that it then cannot use. A hold lasts as long as its session.
 //! Holds only save leaders failed attempts; votes alone enforce limits.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tally_domain::reservation::Claimant;
 use tally_domain::{BucketId, Interval, Reservations};
 
@@ -56,7 +57,7 @@ impl Holds {
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldRanges> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

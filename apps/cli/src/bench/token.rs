@@ -2,8 +2,9 @@
 
 use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
 use crate::output::{CommandOutput, Progress, field};
+use parking_lot::Mutex;
 use serde_json::json;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_client::{BoundCard, CardRow, Client, MESSAGE_ROWS_MAX, RequestParams};
 use tally_domain::token::CardToken as TokenText;
@@ -59,7 +60,7 @@ impl Token {
                     let call = Call::Tokenize { card: card.commitment() };
                     let params = RequestParams::tokens((*domain).clone(), "", call).request_id(id);
                     let issued = c.tokenize(&c.seal(params)?, &card).await?;
-                    tokens.lock().unwrap_or_else(PoisonError::into_inner).push(issued.token);
+                    tokens.lock().push(issued.token);
                     Ok(())
                 }
             })
@@ -70,7 +71,7 @@ impl Token {
             "domain": self.domain.as_str(), "concurrency": self.concurrency,
             "keeping": tokenizing.to_json(), "floor": baseline.to_json(), "p50_to_floor": ratio_to_baseline(&baseline, &tokenizing),
         });
-        let tokens = std::mem::take(&mut *collected.lock().unwrap_or_else(PoisonError::into_inner));
+        let tokens = std::mem::take(&mut *collected.lock());
         if let Some(purpose) = self.purpose.filter(|_| !tokens.is_empty()) {
             let (_, revealing) =
                 measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {

@@ -4,7 +4,8 @@ use anyhow::{Context as _, ensure};
 use h2::server::{Builder, SendResponse};
 use h2::{Reason, RecvStream};
 use http::{HeaderMap, HeaderValue, Response};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -51,7 +52,7 @@ impl Collector {
 
     /// Returns all bytes received so far.
     pub fn bytes(&self) -> anyhow::Result<Vec<u8>> {
-        let buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let buffer = self.buffer.lock();
         ensure!(!buffer.is_full, "there are more traces than {BUFFER_MAX_BYTES} bytes");
         Ok(buffer.bytes.clone())
     }
@@ -88,7 +89,7 @@ async fn handle_export(
         }
     }
     {
-        let mut buffer = buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buffer = buffer.lock();
         buffer.is_full |= buffer.bytes.len() + export.len() > BUFFER_MAX_BYTES;
         if !buffer.is_full {
             buffer.bytes.append(&mut export);

@@ -33,7 +33,7 @@ const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; cha
 
 struct MetricsPage {
     /// The sinks that have series.
-    sinks: std::sync::Mutex<std::collections::BTreeSet<String>>,
+    sinks: parking_lot::Mutex<std::collections::BTreeSet<String>>,
     node: Arc<Node>,
     /// The host names that requests may use.
     hosts: Vec<String>,
@@ -118,7 +118,7 @@ impl MetricsPage {
     /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
     fn update_sinks(&self) {
         let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
-        let mut exported = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut exported = self.sinks.lock();
         exported.extend(sinks.iter().map(|sink| sink.name.clone()));
         for name in exported.iter() {
             let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();

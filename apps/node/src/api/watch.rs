@@ -8,8 +8,9 @@ use crate::node::Node;
 use crate::request::tenants;
 use crate::request::tenants::may_take;
 use crate::wire::reply::status;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Event;
 use tally_domain::{Reason, Refusal, RequestId, Tenant};
@@ -29,7 +30,7 @@ struct WatcherSlot(Tenant);
 
 impl WatcherSlot {
     fn take(tenant: &Tenant, tenants: &BTreeSet<Tenant>) -> Option<Self> {
-        let mut watchers = WATCHERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watchers = WATCHERS.lock();
         may_take(WATCHERS_MAX, &*watchers, tenant, tenants).then(|| {
             watchers.push(tenant.clone());
             Self(tenant.clone())
@@ -39,7 +40,7 @@ impl WatcherSlot {
 
 impl Drop for WatcherSlot {
     fn drop(&mut self) {
-        let mut watchers = WATCHERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watchers = WATCHERS.lock();
         if let Some(at) = watchers.iter().position(|tenant| *tenant == self.0) {
             watchers.swap_remove(at);
         }

@@ -6,11 +6,12 @@ use super::response::{ApiError, to_base64};
 use super::webauthn::{PasskeyResponse, trial_key};
 use crate::node::{fresh_rng, now};
 use aws_lc_rs::hmac;
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tally_domain::dsse::pae;
 use tally_domain::passkey::BadAssertion;
 use tally_domain::{ApproverName, Digest, NodeName, Reason, UnixMillis};
@@ -100,7 +101,7 @@ impl Sessions {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn challenge(&self, at: UnixMillis) -> String {

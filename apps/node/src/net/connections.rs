@@ -9,9 +9,10 @@ mod certificates;
 use crate::net::caller::{Caller, CallerStream};
 use crate::telemetry::metrics::{Metrics, names};
 use certificates::Certificates;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -67,8 +68,8 @@ impl Connections {
         Arc::new(Self { state: Mutex::default(), certificates: Certificates::default(), metrics })
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.state.lock()
     }
 
     fn shed(&self, reason: &str) {
@@ -113,8 +114,8 @@ struct HandshakeQueue {
 }
 
 impl Handshakes {
-    fn queue(&self) -> std::sync::MutexGuard<'_, HandshakeQueue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queue(&self) -> parking_lot::MutexGuard<'_, HandshakeQueue> {
+        self.0.lock()
     }
 
     /// Adds a handshake, and aborts the oldest one if there are too many. Returns whether it did.

@@ -169,9 +169,9 @@ mod tests {
     }
 
     async fn call_as(caller: Caller, body: Body) -> (Option<Status>, Vec<u8>) {
-        let body = std::sync::Mutex::new(Some(body));
+        let body = parking_lot::Mutex::new(Some(body));
         let mut service = CertExpiryLayer.layer(tower::service_fn(move |_: Request<()>| {
-            let body = body.lock().unwrap().take().unwrap();
+            let body = body.lock().take().unwrap();
             async move { Ok::<_, std::convert::Infallible>(Response::new(body)) }
         }));
         let mut request = Request::new(());

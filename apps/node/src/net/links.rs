@@ -10,8 +10,9 @@ use crate::telemetry::traces;
 use crate::wire::reply;
 use hyper_util::rt::TokioIo;
 use liveness::LivenessProbe;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::store::{Store, StoreError};
@@ -130,7 +131,7 @@ impl Peers {
     /// Switches to these channels. Calls in flight finish on the old ones. A peer's status is kept unless its machine
     /// is in `replaced`.
     pub fn replace_channels(&self, channels: Channels, replaced: &BTreeSet<NodeName>) {
-        let mut links = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.write();
         let old = std::mem::take(&mut *links);
         for (peer, channel) in channels.0 {
             let link = match old.get(&peer).filter(|_| !replaced.contains(&peer)) {
@@ -148,11 +149,11 @@ impl Peers {
     }
 
     fn link(&self, peer: &NodeName) -> Option<Arc<Link>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(peer).cloned()
+        self.0.read().get(peer).cloned()
     }
 
     fn names(&self) -> Vec<NodeName> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
+        self.0.read().keys().cloned().collect()
     }
 
     /// A client for a peer's service.
@@ -253,7 +254,7 @@ impl Peers {
 
     /// Returns this node's view of a peer.
     pub fn status(&self, peer: &NodeName) -> PeerStatus {
-        self.link(peer).map(|l| l.status.lock().unwrap_or_else(PoisonError::into_inner).clone()).unwrap_or_default()
+        self.link(peer).map(|l| l.status.lock().clone()).unwrap_or_default()
     }
 
     /// Reads from the store which peers are fenced.
@@ -303,7 +304,7 @@ impl Peers {
     /// Updates a peer's status.
     pub fn update_status(&self, peer: &NodeName, change: impl FnOnce(&mut PeerStatus)) {
         if let Some(link) = self.link(peer) {
-            let mut status = link.status.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut status = link.status.lock();
             let before = status.reachable;
             change(&mut status);
             if status.reachable {

@@ -15,11 +15,12 @@ use crate::net::deadline;
 use crate::telemetry::metrics::{Metrics, names};
 use crate::wire::reply;
 use adaptive_limit::WORK_MAX;
+use parking_lot::Mutex;
 use slots::{Slots, WorkSlot};
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use tally_domain::{Reason, Refusal};
 use tokio::time::Instant;
@@ -106,7 +107,7 @@ impl Load {
 
     /// Returns the number of calls that are running or queued, and the number that are queued.
     pub fn counts(&self) -> (usize, usize) {
-        let callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let callers = self.callers.lock();
         let calls = callers.values().map(|calls| calls.load(Ordering::Relaxed)).sum();
         (calls, self.queued.load(Ordering::Relaxed))
     }
@@ -123,7 +124,7 @@ impl Load {
 
     /// The count of a caller's calls. Counts of callers without calls are dropped: anyone with a certificate can call.
     fn calls_of(&self, caller: &str) -> Arc<AtomicUsize> {
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         if !callers.contains_key(caller) {
             callers.retain(|_, calls| Arc::strong_count(calls) > 1);
         }
@@ -302,7 +303,7 @@ mod tests {
             count.fetch_add(1, Ordering::Relaxed);
             let left = left.clone();
             async move {
-                *left.lock().unwrap() = deadline::remaining();
+                *left.lock() = deadline::remaining();
                 Ok::<_, std::convert::Infallible>(http::Response::new(Body::empty()))
             }
         });
@@ -322,7 +323,7 @@ mod tests {
         assert_eq!((begun.load(Ordering::Relaxed), load.counts()), (0, (0, 0)));
         // A call with time left is served, under its deadline.
         assert_eq!(call("9S").await, None);
-        let left = seen.lock().unwrap().unwrap();
+        let left = seen.lock().unwrap();
         assert!(begun.load(Ordering::Relaxed) == 1 && !left.is_zero() && left.as_secs() < 9, "{left:?}");
     }
 

@@ -3,6 +3,7 @@
 use crate::config;
 use anyhow::{Context as _, anyhow, bail};
 use expiry::CertExpiry;
+use parking_lot::RwLock;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -10,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::NodeName;
 use tally_domain::roster::{Roster, RosterNode};
 use tokio::net::TcpStream;
@@ -56,7 +57,7 @@ impl Tls {
     pub fn reload(&self, roster: &Roster, name: &NodeName) -> anyhow::Result<()> {
         let new = Self::load(&self.paths)?;
         new.check(roster, roster.node(name).context("this node is no longer in the roster")?)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = new.loaded();
+        *self.current.write() = new.loaded();
         Ok(())
     }
 
@@ -97,7 +98,7 @@ impl Tls {
     }
 
     fn loaded(&self) -> Arc<TlsState> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     /// When the present certificates expire.

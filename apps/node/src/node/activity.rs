@@ -1,6 +1,6 @@
 //! The search index of the audit log, which is opened on first use.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::sync::atomic::AtomicU64;
 use tally_activity::Index;
 

@@ -2,8 +2,8 @@
 //! each. This state is only in memory. The requests and their approvals are in the store.
 
 use crate::node::backoff::Backoff;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::{NodeName, Refusal, RequestId, Tenant, UnixMillis};
 
@@ -206,6 +206,6 @@ impl Approvals {
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<RequestName, PendingRequest>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }

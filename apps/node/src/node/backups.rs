@@ -1,8 +1,9 @@
 //! A node's backup status: the files in its backup directory, the missing backups, and its peers' reports.
 
 use crate::config::Config;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
 use tally_medium::{BackupDir, FileStamp};
@@ -160,7 +161,7 @@ impl Backups {
 
     /// Locks the mutable state. Call no other method while the guard is held.
     pub fn inventory(&self) -> MutexGuard<'_, BackupInventory> {
-        self.inventory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inventory.lock()
     }
 
     /// The backup with this label, under the present recovery key.

@@ -2,9 +2,9 @@
 //! each voter would otherwise read from the store for every request. The cache is only advisory: the store decides, in
 //! its own transaction.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_domain::reservation::{BucketLedger, Claimant, Reservations};
 use tally_domain::{BucketId, Charge, UnixMillis};
@@ -86,7 +86,7 @@ impl BucketCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<BucketId, CachedBucket>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

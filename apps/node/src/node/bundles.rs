@@ -1,7 +1,8 @@
 //! The active policy bundle, and which peers have acknowledged the proposed ones.
 
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
 
@@ -58,25 +59,25 @@ impl Bundles {
     /// The active bundle. A caller that decides by it must check again, in the transaction that stores the decision,
     /// that it is still active.
     pub fn active(&self) -> Arc<Bundle> {
-        self.active.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.active.read().clone()
     }
 
     /// Makes another bundle the active one, after that is durable.
     pub fn swap(&self, bundle: Arc<Bundle>) {
-        *self.active.write().unwrap_or_else(PoisonError::into_inner) = bundle;
+        *self.active.write() = bundle;
     }
 
     /// The bundle in this envelope, if it was already verified as a successor of the active one. Its validity period
     /// was not checked.
     pub fn successor(&self, envelope: Digest) -> Option<Arc<Bundle>> {
         let predecessor = self.active().digest();
-        let cache = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = self.successor.lock();
         cache.iter().find(|f| (f.predecessor, f.envelope) == (predecessor, envelope)).map(|f| f.bundle.clone())
     }
 
     /// Caches a bundle whose admin signatures and number were verified as a successor of `predecessor`.
     pub fn cache_successor(&self, predecessor: Digest, envelope: Digest, bundle: Arc<Bundle>) {
-        let mut cache = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.successor.lock();
         cache.retain(|f| f.predecessor == predecessor && f.envelope != envelope);
         cache.push_front(Successor { predecessor, envelope, bundle });
         cache.truncate(SUCCESSORS_MAX);
@@ -94,16 +95,16 @@ impl Bundles {
 
     /// Records a fork. Returns whether it is new since startup.
     pub fn is_new_fork(&self, digest: Digest) -> bool {
-        self.forks.lock().unwrap_or_else(PoisonError::into_inner).insert(digest)
+        self.forks.lock().insert(digest)
     }
 
     /// Whether a peer has acknowledged this state of a bundle.
     pub fn has_acknowledged(&self, state: AnnouncedState, peer: &NodeName) -> bool {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).contains(&(state, peer.clone()))
+        self.acknowledged.lock().contains(&(state, peer.clone()))
     }
 
     /// Notes that a peer has acknowledged this state of a bundle.
     pub fn record_ack(&self, state: AnnouncedState, peer: &NodeName) {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert((state, peer.clone()));
+        self.acknowledged.lock().insert((state, peer.clone()));
     }
 }

@@ -1,8 +1,8 @@
 //! The last checkpoints of the log.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_audit::merkle::Frontier;
 use tally_domain::Digest;
 
@@ -24,7 +24,7 @@ pub struct Checkpoints {
 impl Checkpoints {
     /// The last leaves and frontiers that the checkpoints cover.
     pub fn tail(&self) -> MutexGuard<'_, LogTail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tail.lock()
     }
 }
 

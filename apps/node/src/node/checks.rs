@@ -2,8 +2,9 @@
 //! serialize checks, and the number of sessions that a shutdown must wait for.
 
 use super::keys::Keys;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Store, StoreError};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_signer::checks::check_interruptions;
@@ -38,7 +39,7 @@ impl Checks {
 
     /// All counts with their epochs, ordered by key and peer.
     pub fn counts(&self) -> Vec<(Epoch, InterruptedCheck)> {
-        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.counts.lock();
         counts.iter().map(|((_, _, epoch), row)| (*epoch, row.clone())).collect()
     }
 
@@ -51,14 +52,14 @@ impl Checks {
         if *self.stopping.borrow() {
             return Err(shutting_down());
         }
-        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.counts.lock();
         check_interruptions(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.times), key, me, peer)
     }
 
     /// Blocks a peer until this node restarts or the key has new shares.
     pub fn block(&self, key: &KeyName, epoch: Epoch, peer: &NodeName, now: UnixMillis) {
         let row = InterruptedCheck { key: key.clone(), peer: peer.clone(), times: INTERRUPTIONS_MAX, last_at: now };
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), peer.clone(), epoch), row);
+        self.counts.lock().insert((key.clone(), peer.clone(), epoch), row);
     }
 
     /// Waits until no other check of these peers' messages runs for the key. Without this lock, a peer could make one
@@ -68,7 +69,7 @@ impl Checks {
         // All sessions lock in the order of the names, so that none waits for another in a cycle.
         for peer in BTreeSet::from_iter(peers) {
             let pair = (key.clone(), peer.clone());
-            let lock = self.locks.lock().unwrap_or_else(PoisonError::into_inner).entry(pair).or_default().clone();
+            let lock = self.locks.lock().entry(pair).or_default().clone();
             guards.push(lock.lock_owned().await);
         }
         guards

@@ -1,8 +1,9 @@
 //! Detached content on its way into the log: clients' uploads, which are in memory until a signed intent names them,
 //! and the locks under which content is fetched, written and decoded.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_CHUNK_BYTES};
 use tally_domain::{ClientId, NodeName, Reason, Refusal};
@@ -112,13 +113,12 @@ impl Contents {
     /// Takes the lock for fetching from a peer. One fetch at a time per peer bounds memory, and a slow peer delays no
     /// other.
     pub async fn fetch_lock(&self, peer: &NodeName) -> OwnedMutexGuard<()> {
-        let lock =
-            self.fetch_locks.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default().clone();
+        let lock = self.fetch_locks.lock().entry(peer.clone()).or_default().clone();
         lock.lock_owned().await
     }
 
     fn uploads(&self) -> MutexGuard<'_, HashMap<ContentId, Upload>> {
-        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.uploads.lock()
     }
 }
 

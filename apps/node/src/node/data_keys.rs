@@ -7,8 +7,9 @@ pub use locked::LockedKey;
 
 use crate::node::vaults::LoadedDomain;
 use crate::wire::reply;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::{Hsm, SealParams};
 use tally_domain::ports::store::tokens::WrappedKey;
@@ -116,7 +117,7 @@ impl DataKeys {
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<(TokenDomain, DataKeyNumber), CachedKey>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 }
 

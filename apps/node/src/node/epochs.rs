@@ -1,7 +1,8 @@
 //! Tracks the changes of shares that are in progress, and the keys that need follow-up work.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::{EpochRow, Store};
@@ -40,25 +41,25 @@ pub struct LeaderGuard<'a>(&'a Epochs, (KeyName, RequestId));
 
 impl Drop for LeaderGuard<'_> {
     fn drop(&mut self) {
-        self.0.leading.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.leading.lock().remove(&self.1);
     }
 }
 
 impl Epochs {
     /// Begins to lead the last step of a change.
     pub fn lead(&self, key: &KeyName, request: RequestId) -> LeaderGuard<'_> {
-        self.leading.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), request));
+        self.leading.lock().insert((key.clone(), request));
         LeaderGuard(self, (key.clone(), request))
     }
 
     /// See [`LeaderGuard`].
     pub fn is_leading(&self, key: &KeyName, request: RequestId) -> bool {
-        self.leading.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), request))
+        self.leading.lock().contains(&(key.clone(), request))
     }
 
     /// Records a vote. Repeating the same vote does not reset its age.
     pub fn record_vote(&self, key: &KeyName, change: VotedChange) {
-        let mut last_votes = self.last_vote.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_votes = self.last_vote.lock();
         if last_votes.get(key).is_none_or(|(previous, _)| *previous != change) {
             last_votes.insert(key.clone(), (change, Instant::now()));
         }
@@ -66,27 +67,27 @@ impl Epochs {
 
     /// Returns this node's last vote for a key, if it is no older than `within`.
     pub fn last_vote(&self, key: &KeyName, within: Duration) -> Option<VotedChange> {
-        let last_votes = self.last_vote.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_votes = self.last_vote.lock();
         last_votes.get(key).filter(|(_, at)| at.elapsed() <= within).map(|(change, _)| change.clone())
     }
 
     /// Returns the per-key lock for sessions, votes and the destruction of sealing keys. Two attempts at one epoch
     /// share a sealing key, so these must not overlap.
     pub fn key_lock(&self, key: &KeyName) -> Arc<tokio::sync::Mutex<()>> {
-        self.key_locks.lock().unwrap_or_else(PoisonError::into_inner).entry(key.clone()).or_default().clone()
+        self.key_locks.lock().entry(key.clone()).or_default().clone()
     }
 
     /// Schedules follow-up work on a key after a delay. `claimed` is an epoch that a peer reports having.
     pub fn schedule(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
         let at = Instant::now() + after;
-        let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut due = self.due.lock();
         let entry = due.entry(key.clone()).or_insert((at, claimed));
         *entry = (entry.0.min(at), entry.1.max(claimed));
     }
 
     /// Removes and returns the keys that are due.
     pub fn take_due(&self) -> Vec<(KeyName, Option<Epoch>)> {
-        let (mut due, now) = (self.due.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut due, now) = (self.due.lock(), Instant::now());
         due.extract_if(.., |_, (at, _)| *at <= now).map(|(key, (_, claimed))| (key, claimed)).collect()
     }
 
@@ -96,7 +97,7 @@ impl Epochs {
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
     pub fn reshared(&self, key: &KeyName, store: &dyn Store) -> Result<Arc<[EpochRow]>, Refusal> {
-        let mut all = self.reshared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.reshared.lock();
         if let Some(rows) = all.get(key) {
             return Ok(rows.clone());
         }
@@ -126,6 +127,6 @@ impl Epochs {
 
     /// Invalidates the cache of [`Self::reshared`] for a key.
     pub fn invalidate(&self, key: &KeyName) {
-        self.reshared.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.reshared.lock().remove(key);
     }
 }

@@ -2,10 +2,10 @@
 //! log and incarnations, and whether it has seen state of this node that this node has lost. The in-memory state is
 //! current as of the last message, and the stored state as of this node's last write batch.
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{Store, StoreError, Write};
 use tally_domain::restored::LastLogEntry;
@@ -65,7 +65,7 @@ impl Fences {
     }
 
     fn peers(&self) -> MutexGuard<'_, HashMap<NodeName, PeerFenceState>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     /// Reads or updates a peer's state. Changes to the stored part reach the disk with this node's next write batch.

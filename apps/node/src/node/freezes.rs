@@ -1,8 +1,9 @@
 //! The freezes and unfreezes that this node knows, and which peers have received each.
 
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
 use tally_domain::ports::store::{FreezeState, Store};
@@ -70,23 +71,23 @@ impl Freezes {
 
     /// The current freezes. A caller that decides by them must check again in the transaction that stores the decision.
     pub fn ledger(&self) -> Arc<Ledger> {
-        self.ledger.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.ledger.read().clone()
     }
 
     /// Notes a freeze, after it is durable.
     pub fn record_freeze(&self, frozen: SignedFreeze) {
-        Arc::make_mut(&mut self.ledger.write().unwrap_or_else(PoisonError::into_inner)).note(frozen);
+        Arc::make_mut(&mut self.ledger.write()).note(frozen);
     }
 
     /// Notes a retirement, after it is durable.
     pub fn record_retirement(&self, key: KeyName) {
-        Arc::make_mut(&mut self.ledger.write().unwrap_or_else(PoisonError::into_inner)).note_retired(key);
+        Arc::make_mut(&mut self.ledger.write()).note_retired(key);
     }
 
     /// Notes a certificate that lifts freezes, after it is durable.
     pub fn record_unfreeze(&self, unfreeze: &Unfreeze, certificate: UnfreezeCertificate) {
-        Arc::make_mut(&mut self.ledger.write().unwrap_or_else(PoisonError::into_inner)).lift(unfreeze);
-        let mut unfreezes = self.unfreezes.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut self.ledger.write()).lift(unfreeze);
+        let mut unfreezes = self.unfreezes.write();
         unfreezes.entry(unfreeze.intent).or_insert_with(|| Arc::new(certificate));
     }
 
@@ -97,32 +98,32 @@ impl Freezes {
 
     /// Returns the quorum certificate for an unfreeze intent, if this node has it.
     pub fn unfreeze_certificate(&self, intent: &Digest) -> Option<Arc<UnfreezeCertificate>> {
-        self.unfreezes.read().unwrap_or_else(PoisonError::into_inner).get(intent).cloned()
+        self.unfreezes.read().get(intent).cloned()
     }
 
     /// Items that a peer has not answered to yet, freezes first.
     pub fn unannounced_to(&self, peer: &NodeName) -> Vec<FreezeItem> {
         let freezes: Vec<_> = self.ledger().in_force().map(|frozen| FreezeItem::Freeze(frozen.name())).collect();
-        let unfreezes: Vec<_> = self.unfreezes.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect();
-        let responses = self.responses.lock().unwrap_or_else(PoisonError::into_inner);
+        let unfreezes: Vec<_> = self.unfreezes.read().keys().copied().collect();
+        let responses = self.responses.lock();
         let all = freezes.into_iter().chain(unfreezes.into_iter().map(FreezeItem::Unfreeze));
         all.filter(|item| !responses.contains_key(&(item.clone(), peer.clone()))).collect()
     }
 
     /// How a peer has answered to an item, if it has.
     pub fn response_of(&self, item: &FreezeItem, peer: &NodeName) -> Option<PeerResponse> {
-        let responses = self.responses.lock().unwrap_or_else(PoisonError::into_inner);
+        let responses = self.responses.lock();
         responses.get(&(item.clone(), peer.clone())).copied()
     }
 
     /// Forgets a peer's responses, so that every item is sent to it again.
     pub fn forget(&self, peer: &NodeName) {
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by), _| by != peer);
+        self.responses.lock().retain(|(_, by), _| by != peer);
     }
 
     /// Notes how a peer has answered to an item.
     pub fn record_response(&self, item: FreezeItem, peer: &NodeName, response: PeerResponse) {
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner).insert((item, peer.clone()), response);
+        self.responses.lock().insert((item, peer.clone()), response);
     }
 }
 

@@ -1,8 +1,8 @@
 //! Tracks the backups of keys in this node's HSM, and the requests that wait for them.
 
 use crate::clock::now;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use tally_domain::{KeyName, UnixMillis};
 use tokio::sync::{Notify, oneshot};
 
@@ -22,14 +22,14 @@ impl HsmBackups {
     /// Returns a receiver that completes when the backup directory has all of the key's currently stored data.
     pub fn wait(&self, key: &KeyName) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((key.clone(), sender));
+        self.waiting.lock().push((key.clone(), sender));
         self.wake.notify_one();
         receiver
     }
 
     /// Takes the requests that have begun to wait.
     pub fn take_waiting(&self) -> Vec<Waiter> {
-        std::mem::take(&mut self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.waiting.lock())
     }
 
     /// Records that the backup directory has every change before this time.

@@ -1,8 +1,9 @@
 //! Keys in HSMs as this node knows them: its own, and those that other nodes have announced.
 
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::Store;
@@ -55,7 +56,7 @@ impl HsmKeys {
     /// Notes a key or its certificate, after it is durable.
     pub fn put(&self, record: HsmKeyRecord, certificate: Option<HsmKeyCertificate>) -> HsmKeyEntry {
         let entry = HsmKeyEntry { record: Arc::new(record), certificate: certificate.map(Arc::new) };
-        let mut all = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.entries.write();
         match all.get(&entry.record.name) {
             // The certificate that was noted first is durable, too: keep it.
             Some(existing) if existing.certificate.is_some() => existing.clone(),
@@ -68,7 +69,7 @@ impl HsmKeys {
 
     /// One key.
     pub fn get(&self, name: &KeyName) -> Option<HsmKeyEntry> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.entries.read().get(name).cloned()
     }
 
     /// One key, if it belongs to this tenant.
@@ -78,7 +79,7 @@ impl HsmKeys {
 
     /// All keys by name.
     pub fn all(&self) -> Vec<HsmKeyEntry> {
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read();
         let mut all: Vec<HsmKeyEntry> = entries.values().cloned().collect();
         all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
         all
@@ -86,16 +87,16 @@ impl HsmKeys {
 
     /// Whether a peer has answered the announcement of an active key.
     pub fn has_acknowledged(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), peer.clone()))
+        self.acknowledged.lock().contains(&(key.clone(), peer.clone()))
     }
 
     /// Forgets a peer's responses, so that every key is announced to it again.
     pub fn forget(&self, peer: &NodeName) {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by)| by != peer);
+        self.acknowledged.lock().retain(|(_, by)| by != peer);
     }
 
     /// Notes that a peer has answered the announcement of an active key.
     pub fn record_ack(&self, key: &KeyName, peer: &NodeName) {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), peer.clone()));
+        self.acknowledged.lock().insert((key.clone(), peer.clone()));
     }
 }

@@ -1,8 +1,9 @@
 //! One worker per request at a node: the task that holds the guard leads the request or takes part in it; others wait
 //! or step back (S-6.5).
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tally_domain::{RequestId, Tenant};
 use tokio::sync::watch;
 
@@ -23,7 +24,7 @@ impl Inflight {
     /// Takes a request, unless another task has it.
     pub fn try_take(self: &Arc<Self>, tenant: &Tenant, request: RequestId) -> Option<Guard> {
         let key = (tenant.clone(), request);
-        let mut map = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut map = self.0.lock();
         if map.contains_key(&key) {
             return None;
         }
@@ -34,13 +35,13 @@ impl Inflight {
 
     /// How many requests are being worked on.
     pub fn count(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.0.lock().len()
     }
 
     /// Waits until no task works on the request.
     pub async fn wait(&self, tenant: &Tenant, request: RequestId) {
         let receiver = {
-            let map = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let map = self.0.lock();
             map.get(&(tenant.clone(), request)).cloned()
         };
         if let Some(mut receiver) = receiver {
@@ -62,6 +63,6 @@ impl Inflight {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.inflight.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.key);
+        self.inflight.0.lock().remove(&self.key);
     }
 }

@@ -1,7 +1,8 @@
 //! An in-memory copy of the stored versions of this node's own KEKs (key-encryption keys).
 
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::Store;
 use tally_domain::{KekState, KekVersion, KeyName, Refusal};
@@ -41,12 +42,12 @@ impl Keks {
 
     /// The versions of one KEK, by number.
     pub fn versions(&self, kek: &KeyName) -> Arc<Vec<KekVersion>> {
-        self.versions.read().unwrap_or_else(PoisonError::into_inner).get(kek).cloned().unwrap_or_default()
+        self.versions.read().get(kek).cloned().unwrap_or_default()
     }
 
     /// Every version of every KEK.
     pub fn all(&self) -> Vec<(KeyName, KekVersion)> {
-        let all = self.versions.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.versions.read();
         all.iter().flat_map(|(kek, versions)| versions.iter().map(|v| (kek.clone(), *v))).collect()
     }
 
@@ -55,9 +56,9 @@ impl Keks {
         if let Some(wrapped) = transfer.filter(|_| !matches!(version.state, KekState::Destroying | KekState::Destroyed))
         {
             let transfer = Transfer { kek: kek.clone(), version, wrapped };
-            self.untransferred.lock().unwrap_or_else(PoisonError::into_inner).insert(version.id, transfer);
+            self.untransferred.lock().insert(version.id, transfer);
         }
-        let mut all = self.versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.versions.write();
         let versions = Arc::make_mut(all.entry(kek.clone()).or_default());
         match versions.iter_mut().find(|v| v.number == version.number) {
             Some(existing) => *existing = version,
@@ -72,12 +73,12 @@ impl Keks {
 
     /// Returns a key that the standby HSM is not known to hold, from a KEK for which `is_eligible` returns `true`.
     pub fn untransferred(&self, is_eligible: impl Fn(&KeyName) -> bool) -> Option<Transfer> {
-        let untransferred = self.untransferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let untransferred = self.untransferred.lock();
         untransferred.values().find(|transfer| is_eligible(&transfer.kek)).cloned()
     }
 
     /// Removes a key from the transfer queue, because the standby HSM holds it or never will.
     pub fn mark_transferred(&self, id: KekId) {
-        self.untransferred.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.untransferred.lock().remove(&id);
     }
 }

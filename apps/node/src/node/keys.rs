@@ -2,8 +2,9 @@
 //! or its key is retired.
 
 use crate::wire::reply;
+use parking_lot::RwLock;
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_domain::ports::store::Store;
@@ -47,31 +48,30 @@ impl Keys {
     /// Notes a key or its new state, after it is durable.
     pub fn put(&self, record: KeyRecord, state: KeyState) {
         let entry = KeyEntry { record: Arc::new(record), state };
-        self.entries.write().unwrap_or_else(PoisonError::into_inner).insert(entry.record.name.clone(), entry);
+        self.entries.write().insert(entry.record.name.clone(), entry);
     }
 
     /// Notes the record of a key that this node has not stored, unless it has learnt of the key meanwhile.
     pub fn put_if_absent(&self, record: KeyRecord) -> KeyEntry {
-        let mut all = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.entries.write();
         all.entry(record.name.clone()).or_insert(KeyEntry { record: Arc::new(record), state: KeyState::Active }).clone()
     }
 
     /// Records a key's new epoch, after it is durable, and drops the old epoch's decrypted share.
     pub fn switch(&self, record: &KeyRecord) {
         self.put(record.clone(), KeyState::Active);
-        let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.write();
         shares.retain(|name, share| *name != record.name || share.is_none());
     }
 
     /// One key.
     pub fn get(&self, name: &KeyName) -> Option<KeyEntry> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.entries.read().get(name).cloned()
     }
 
     /// All keys by name.
     pub fn all(&self) -> Vec<KeyEntry> {
-        let mut all: Vec<KeyEntry> =
-            self.entries.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        let mut all: Vec<KeyEntry> = self.entries.read().values().cloned().collect();
         all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
         all
     }
@@ -88,13 +88,13 @@ impl Keys {
         store: &dyn Store,
         hsm: &dyn Hsm,
     ) -> Result<Arc<KeyShare>, Refusal> {
-        match self.shares.read().unwrap_or_else(PoisonError::into_inner).get(&record.name) {
+        match self.shares.read().get(&record.name) {
             Some(None) => return Err(Reason::KeyRetired.into()),
             Some(Some((epoch, share))) if *epoch == record.epoch => return Ok(share.clone()),
             Some(Some(_)) | None => {}
         }
         let share = Arc::new(self.unseal(record, me, store, hsm).await?);
-        let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.write();
         // Do not cache a share that was replaced or retired while the HSM decrypted it.
         check_epoch(&self.get(&record.name).ok_or(Reason::KeyNotFound)?.record, record.epoch)?;
         if matches!(shares.get(&record.name), Some(None)) {
@@ -107,7 +107,7 @@ impl Keys {
     /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
     /// drops its own copy when the store rejects its next write.
     pub fn drop_share(&self, name: &KeyName) {
-        self.shares.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), None);
+        self.shares.write().insert(name.clone(), None);
     }
 
     /// Like [`Self::share`], but always reads and decrypts the stored share, and does not cache it.

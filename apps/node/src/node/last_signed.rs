@@ -1,7 +1,7 @@
 //! The time at which each key last signed. It is initialized from the tail of the audit log and then updated in memory.
 
+use parking_lot::RwLock;
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock};
 use tally_audit::event::{Event, EventBody};
 use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{KeyName, UnixMillis};
@@ -63,17 +63,17 @@ impl LastSigned {
 
     /// Notes that a key has signed.
     pub fn record(&self, key: &KeyName, at: UnixMillis) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), at);
+        self.0.write().insert(key.clone(), at);
     }
 
     /// When a key last signed.
     pub fn last(&self, key: &KeyName) -> Option<UnixMillis> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+        self.0.read().get(key).copied()
     }
 
     /// When any key last signed.
     pub fn latest(&self) -> Option<UnixMillis> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).values().copied().max()
+        self.0.read().values().copied().max()
     }
 }
 

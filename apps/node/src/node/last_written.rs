@@ -1,7 +1,7 @@
 //! The position of the last audit log entry, which accompanies votes, partial signatures and results.
 
 use crate::wire;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use tally_domain::restored::LastLogEntry;
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
@@ -13,7 +13,7 @@ pub struct LastWritten(Mutex<Option<(LastLogEntry, Option<v1::Statement>)>>);
 impl LastWritten {
     /// Records an entry that is on disk.
     pub fn record(&self, entry: LastLogEntry) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if last.as_ref().is_none_or(|(last, _)| entry.index > last.index) {
             *last = Some((entry, None));
         }
@@ -21,7 +21,7 @@ impl LastWritten {
 
     /// Returns the last entry as a signed message. Each entry is signed at most once, when it is first needed.
     pub fn signed(&self, boot: &BootIdentity) -> Option<v1::Statement> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let (entry, signed) = last.as_mut()?;
         Some(signed.get_or_insert_with(|| wire::signed_message_out(&entry.sign(boot.key(), boot.cert()))).clone())
     }

@@ -1,8 +1,8 @@
 //! Deduplicates the decisions logged since startup. A request may be retried many times while voters are unreachable or
 //! a limit is exhausted. It is decided each time, but logged only when the verdict, the bundle or the approvals differ.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_audit::event::Verdict;
 use tally_domain::dsse::content_digest;
 use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
@@ -97,7 +97,7 @@ impl LoggedDecisions {
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<(Tenant, RequestId), LastDecisions>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tracks which limit buckets have a readable name in the store.
 
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use tally_domain::BucketId;
 
 /// Buckets whose names have been stored since startup. A limit has a few, or one per destination.
@@ -14,12 +14,12 @@ const NAMED_MAX: usize = 10_000;
 impl NamedBuckets {
     /// Whether a bucket's name is stored.
     pub fn contains(&self, bucket: &BucketId) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(bucket)
+        self.0.lock().contains(bucket)
     }
 
     /// Records that a bucket's name is stored. Returns `true` the first time.
     pub fn insert(&self, bucket: BucketId) -> bool {
-        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.0.lock();
         if buckets.len() >= NAMED_MAX {
             buckets.clear();
         }

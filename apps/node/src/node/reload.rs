@@ -1,6 +1,6 @@
 //! How the last reload of the configuration ended.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use tally_domain::UnixMillis;
 
 /// How a reload ended.
@@ -19,11 +19,11 @@ pub struct LastReload(Mutex<Option<ReloadOutcome>>);
 impl LastReload {
     /// Returns the outcome of the last reload since startup, if any.
     pub fn get(&self) -> Option<ReloadOutcome> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Records the outcome of a reload.
     pub fn record(&self, outcome: ReloadOutcome) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
+        *self.0.lock() = Some(outcome);
     }
 }

@@ -1,8 +1,9 @@
 //! Retired and destroyed keys as this node knows them.
 
+use parking_lot::RwLock;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::end::{RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::ports::store::Store;
@@ -52,15 +53,12 @@ impl KeyRetirements {
 
     /// Records a key's new state, after it is durable.
     pub fn put(&self, retired: RetiredKey) {
-        self.retired
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(retired.vote.key.clone(), Arc::new(retired));
+        self.retired.write().insert(retired.vote.key.clone(), Arc::new(retired));
     }
 
     /// One key, if it is retired or destroyed.
     pub fn get(&self, key: &KeyName) -> Option<Arc<RetiredKey>> {
-        self.retired.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+        self.retired.read().get(key).cloned()
     }
 
     /// Returns this node's progress in retiring or destroying a key.
@@ -75,18 +73,17 @@ impl KeyRetirements {
 
     /// Whether a peer with this digest may have certificates that this node has not seen.
     pub fn needs_fetch(&self, peer: &NodeName, digest: Digest) -> bool {
-        digest != self.digest()
-            && self.fetched.read().unwrap_or_else(PoisonError::into_inner).get(peer) != Some(&digest)
+        digest != self.digest() && self.fetched.read().get(peer) != Some(&digest)
     }
 
     /// Notes that this node has seen all certificates behind a peer's digest.
     pub fn mark_fetched(&self, peer: &NodeName, digest: Digest) {
-        self.fetched.write().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), digest);
+        self.fetched.write().insert(peer.clone(), digest);
     }
 
     /// Returns all retired and destroyed keys, ordered by name.
     pub fn all(&self) -> Vec<Arc<RetiredKey>> {
-        self.retired.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.retired.read().values().cloned().collect()
     }
 
     /// Returns a digest that is equal on all nodes that know the same retirements and destructions.

@@ -2,8 +2,9 @@
 
 use crate::net::load::SESSIONS_MAX;
 pub use crate::wire::SessionKey;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::boot::SignedMessage;
 use tally_domain::{NodeName, Reason, Refusal};
@@ -88,7 +89,7 @@ impl Sessions {
     /// # Errors
     /// `OVERLOADED` when there are too many, `MALFORMED` when the id is taken.
     pub fn open(self: &Arc<Self>, key: SessionKey, members: &Members) -> Result<SessionHandle, Refusal> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state.open.len() >= SESSIONS_MAX {
             return Err(Reason::Overloaded.into());
         }
@@ -115,7 +116,7 @@ impl Sessions {
     /// it claims another member's index. A message for a session that is not open is buffered if it could be a
     /// handshake. Otherwise it is late or its session has ended, and it is dropped.
     pub fn deliver(&self, key: SessionKey, from: NodeName, index: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if let Some(open) = state.open.get(&key) {
             return open.receive(from, index, bytes);
         }
@@ -129,12 +130,12 @@ impl Sessions {
 
     /// Returns the number of open sessions.
     pub fn count(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).open.len()
+        self.0.lock().open.len()
     }
 }
 
 impl Drop for SessionHandle {
     fn drop(&mut self) {
-        self.sessions.0.lock().unwrap_or_else(PoisonError::into_inner).open.remove(&self.key);
+        self.sessions.0.lock().open.remove(&self.key);
     }
 }

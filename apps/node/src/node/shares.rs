@@ -1,9 +1,9 @@
 //! Tracks which key shares can still be decrypted: this node's own by testing them, and its peers' from their reports.
 
 use crate::timings::timings;
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName};
@@ -46,19 +46,19 @@ impl Default for Shares {
 impl Shares {
     /// The state of this node's own share; none until it is known.
     pub fn own(&self, key: &KeyName) -> Option<ShareState> {
-        self.own.read().unwrap_or_else(PoisonError::into_inner).get(key)?.state
+        self.own.read().get(key)?.state
     }
 
     /// The state of a peer's share, as the peer has reported it.
     pub fn of_peer(&self, peer: &NodeName, key: &KeyName) -> Option<ShareState> {
-        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.peers.lock();
         peers.get(peer)?.shares.get(key).copied().flatten()
     }
 
     /// Returns whether a peer's list must be fetched, given the version that it announces. Older releases have no list
     /// and send 0.
     pub fn needs_fetch(&self, peer: &NodeName, list_version: u64) -> bool {
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         if list_version == 0 {
             peers.remove(peer);
         }
@@ -67,12 +67,12 @@ impl Shares {
 
     /// Forgets a peer's report.
     pub fn forget(&self, peer: &NodeName) {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner).remove(peer);
+        self.peers.lock().remove(peer);
     }
 
     /// Notes a peer's report.
     pub fn record_report(&self, peer: &NodeName, reported: PeerShares) {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), reported);
+        self.peers.lock().insert(peer.clone(), reported);
     }
 
     /// Returns the version of this node's own list.
@@ -87,9 +87,9 @@ impl Shares {
 
     /// Forgets the state of a key's old shares. The list's new version alerts peers to the new epoch.
     pub fn mark_replaced(&self, key: &KeyName) {
-        self.own.write().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.own.write().remove(key);
         self.bump_version();
-        for reported in self.peers.lock().unwrap_or_else(PoisonError::into_inner).values_mut() {
+        for reported in self.peers.lock().values_mut() {
             reported.shares.remove(key);
             reported.list_version = 0;
         }
@@ -97,7 +97,7 @@ impl Shares {
 
     /// Whether a share is due to be tested.
     pub fn is_due(&self, key: &KeyName) -> bool {
-        let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
+        let own = self.own.read();
         own.get(key).is_none_or(|test| test.next <= Instant::now())
     }
 
@@ -105,7 +105,7 @@ impl Shares {
     pub fn record_test(&self, key: &KeyName, found: Option<ShareState>) {
         let next =
             Instant::now() + if found == Some(ShareState::Opens) { RETEST_INTERVAL } else { timings().share_retry };
-        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.write();
         let before = own.get(key).and_then(|test| test.state);
         let state = found.or(before);
         own.insert(key.clone(), ShareTest { state, next });

@@ -1,7 +1,8 @@
 //! The running event sinks and their status.
 
 use crate::config::SinkKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use tally_domain::ports::store::Outbox;
 use tally_domain::{SinkName, UnixMillis};
@@ -80,6 +81,6 @@ impl Sinks {
     }
 
     fn running(&self) -> MutexGuard<'_, Vec<RunningSink>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }

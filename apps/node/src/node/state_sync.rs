@@ -1,9 +1,9 @@
 //! Tracks whether this machine is new and still in state sync. The store itself rejects votes during state sync. This
 //! check only makes calls fail earlier.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{NodeName, Reason, Refusal};
 
@@ -43,12 +43,12 @@ impl StateSyncStatus {
 
     /// Returns the reason why a sync source is stalled.
     pub fn last_error(&self, source: &NodeName) -> Option<Reason> {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner).get(source).copied()
+        self.errors.lock().get(source).copied()
     }
 
     /// Records the outcome of a call to a sync source. Returns whether it differs from the previous one.
     pub fn record_outcome(&self, source: &NodeName, error: Option<Reason>) -> bool {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         let before = errors.remove(source);
         errors.extend(error.map(|reason| (source.clone(), reason)));
         before != error

@@ -3,9 +3,10 @@
 
 use crate::node::data_keys::DataKeys;
 use crate::node::{fresh_rng, now};
+use parking_lot::{Mutex, RwLock};
 use rand::Rng as _;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use tally_domain::ports::store::tokens::{DataKeyRow, DomainKekRow, IndexKeyRow, Vault};
 use tally_domain::token::{DataKeyNumber, DomainState, Reuse, TokenDomain, VersionState};
 use tally_domain::{ClientId, KeyName, Reason, Refusal, SecretBytes, Subject};
@@ -116,11 +117,11 @@ impl Vaults {
     /// # Errors
     /// `TOKEN_DOMAIN_NOT_FOUND`; `STORAGE`, `TAMPERED`.
     pub fn load(&self, domain: &TokenDomain) -> Result<Arc<LoadedDomain>, Refusal> {
-        if let Some(cached) = self.loaded.read().unwrap_or_else(PoisonError::into_inner).get(domain) {
+        if let Some(cached) = self.loaded.read().get(domain) {
             return Ok(cached.clone());
         }
         // Read under the lock: otherwise a domain that was read before a change could be cached after `forget`.
-        let mut all = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.loaded.write();
         let loaded = Arc::new(self.read(domain)?);
         all.insert(domain.clone(), loaded.clone());
         Ok(loaded)
@@ -142,12 +143,12 @@ impl Vaults {
     /// Drops a domain that has changed from the cache, its data keys first.
     pub fn invalidate(&self, domain: &TokenDomain) {
         self.keys.purge(domain);
-        self.loaded.write().unwrap_or_else(PoisonError::into_inner).remove(domain);
+        self.loaded.write().remove(domain);
     }
 
     /// Drops a domain's record from the cache, so that it is read again; its data keys stay.
     pub fn invalidate_record(&self, domain: &TokenDomain) {
-        self.loaded.write().unwrap_or_else(PoisonError::into_inner).remove(domain);
+        self.loaded.write().remove(domain);
     }
 
     /// Drops data keys that have been cached for too long.
@@ -165,7 +166,7 @@ impl Vaults {
     /// # Errors
     /// `ENUMERATION_GUARD`.
     pub fn check_enumeration(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
-        let mut guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.guard.lock();
         guard.check_query(client, pan, now()).map_err(|guarded| {
             tracing::warn!(client = %client, "the enumeration guard rejected a card number query");
             Refusal::new(Reason::EnumerationGuard).with("retry_at_ms", guarded.retry_at.0.to_string())

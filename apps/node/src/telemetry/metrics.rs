@@ -5,6 +5,7 @@ pub mod names;
 
 use crate::timings::Task;
 use names::{Kind, Metric, TABLE};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -12,7 +13,6 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Most series of one metric; further ones are counted together. Labels come from closed lists, the roster and the
@@ -148,7 +148,7 @@ impl Metrics {
         if let [session, stage] = labels
             && metric.name == names::STAGE_SECONDS.name
         {
-            let mut stages = self.stages.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut stages = self.stages.lock();
             let total = stages.entry(((*session).to_owned(), (*stage).to_owned())).or_default();
             (total.count, total.time) = (total.count.saturating_add(1), total.time.saturating_add(time));
         }
@@ -156,7 +156,7 @@ impl Metrics {
 
     /// Number and total time of the runs of each stage, by session and stage.
     pub fn stages(&self) -> BTreeMap<(String, String), StageTotal> {
-        self.stages.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.stages.lock().clone()
     }
 
     /// All metrics as text (OpenMetrics).

@@ -9,7 +9,6 @@ use rusqlite::backup::{Backup, StepResult};
 use rusqlite::types::ValueRef;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
-use std::sync::PoisonError;
 use tally_domain::Digest;
 use tally_domain::ports::store::StoreError;
 
@@ -30,7 +29,7 @@ impl SqliteStore {
     /// # Errors
     /// [`StoreError`].
     pub fn save_copy(&self, to: &Path) -> Result<(), StoreError> {
-        let _copying = self.copy_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _copying = self.copy_lock.lock();
         let to = create(to).map_err(|e| crate::open::io_error(to, &e))?;
         copy(&connect(&self.path)?, &mut connect(&to)?)
     }

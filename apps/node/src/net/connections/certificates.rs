@@ -1,8 +1,8 @@
 //! Tracks the expiry of the certificates that peers and clients have presented.
 
 use crate::net::caller::{Caller, CertificateName};
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use tally_domain::UnixMillis;
 
 /// Number of names at which those without an open connection are evicted. Anyone with a certificate can add a name.
@@ -19,8 +19,8 @@ struct CertificateUse {
 pub struct Certificates(Mutex<HashMap<CertificateName, Vec<CertificateUse>>>);
 
 impl Certificates {
-    fn all(&self) -> std::sync::MutexGuard<'_, HashMap<CertificateName, Vec<CertificateUse>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> parking_lot::MutexGuard<'_, HashMap<CertificateName, Vec<CertificateUse>>> {
+        self.0.lock()
     }
 
     /// Notes that a connection has begun.

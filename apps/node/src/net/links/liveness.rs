@@ -3,7 +3,8 @@
 //! releases also serve).
 
 use crate::timings::timings;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::Channel;
@@ -39,7 +40,7 @@ struct ProbeState {
 
 impl LivenessProbe {
     fn lock(&self) -> MutexGuard<'_, ProbeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records a response to a call that was sent at `sent_at`.

@@ -3,8 +3,9 @@
 
 use super::adaptive_limit::{AdaptiveLimit, WORK_MAX};
 use crate::net::cpu_burst::BurstTiming;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -113,9 +114,8 @@ impl Slots {
         }
     }
 
-    /// Ignores poison: a panic leaves nothing half-done under this lock.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
