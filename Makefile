@@ -1,7 +1,7 @@
 # Entry points for developers and CI. The checks are implemented in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package manual demo demo-stop check test coverage long test-hsm advisories fmt
+.PHONY: help setup build package manual demo demo-stop check test coverage long bench test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
@@ -44,6 +44,9 @@ coverage: setup ## Measure the line coverage of `make test` (needs llvm-cov; doc
 
 long: setup ## Run the long test suites, or only one with RUN=storm (docs/internals/testing.md)
 	cargo xtask long $(RUN)
+
+bench: setup ## Measure every figure of docs/reference/benchmarks.md (needs a quiet machine)
+	python3 xtask/scripts/bench
 
 advisories: ## Check the dependencies against the RustSec advisory database (needs github.com)
 	cargo xtask advisories

@@ -35,11 +35,12 @@ def tally(arguments: str) -> dict[str, object]:
 def lint_sources() -> None:
     python = ROOT / "clients/python"
     for check in (["check"], ["format", "--check"]):
-        files = [python, ROOT / "clients/test", ROOT / "deploy/package.py"]
+        files = [python, ROOT / "clients/test", ROOT / "deploy/package.py", ROOT / "xtask/scripts/bench"]
         run(sys.executable, "-m", "ruff", *check, "--no-cache", "--config", python / "pyproject.toml", *files)
     # Most of mypy's work is on the installed libraries, so its cache lives as long as their environment.
     cache = Path(sys.prefix, "mypy-cache")
-    run(sys.executable, "-m", "mypy", "--cache-dir", cache, "src", ROOT / "deploy/package.py", cwd=python)
+    sources = ["src", ROOT / "deploy/package.py", ROOT / "xtask/scripts/bench"]
+    run(sys.executable, "-m", "mypy", "--cache-dir", cache, *sources, cwd=python)
 
 
 def check_debian_package() -> None:

@@ -1,38 +1,26 @@
-"""Measures what events cost, with the programs of `make build` and nats-server.
+"""Measures what event sinks cost, and how fast they catch up. Needs nats-server."""
 
-Prints the rows of docs/reference/benchmarks.md.
-"""
-
-import argparse
 import base64
 import json
 import multiprocessing
 import os
 import signal
 import socket
-import statistics
-import subprocess
-import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
-RUNS = 5
-BATCH = 10_000
-LOADS = {"Ed25519": "fast", "ECDSA": "hot --evm"}
+from cluster import Cluster, cpu_ms, free_port, running, wait_for
+from table import RUNS, header, medians, row
 
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
+# The backlog for a sink to catch up on. Each denied request gives two events.
+DENIED_REQUESTS = 10_000
 
 
-def answer_all(connection: socket.socket) -> None:
+def serve_connection(connection: socket.socket) -> None:
     """Answers 204 to each request, as cheaply as Python can."""
     with connection, connection.makefile("rb") as stream, suppress(ConnectionError):
         size = 0
@@ -44,19 +32,10 @@ def answer_all(connection: socket.socket) -> None:
                 connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
 
 
-def answer_webhooks(port: int) -> None:
+def serve_webhooks(port: int) -> None:
     with socket.create_server(("127.0.0.1", port)) as server:
         while True:
-            threading.Thread(target=answer_all, args=(server.accept()[0],)).start()
-
-
-@contextmanager
-def running(*command: str | Path) -> Iterator[None]:
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.terminate()
+            threading.Thread(target=serve_connection, args=(server.accept()[0],)).start()
 
 
 def make_stream(port: int) -> None:
@@ -66,48 +45,25 @@ def make_stream(port: int) -> None:
         next(line for line in lines if b"did_create" in line or b'"created"' in line)
 
 
-class Cluster:
-    """A development cluster without presignatures, so that all work for a signature falls into its run."""
+class Sinks:
+    """Switches the sinks of a running cluster."""
 
-    def __init__(self, tally: Path, folder: Path) -> None:
-        self.program, self.folder, self.metrics_port = tally, folder, free_port()
-        subprocess.run([tally, "dev", "init", "--base-port", "0", "--dir", folder], check=True, capture_output=True)
-        self.usual = {file: file.read_text() + "[signing]\npresignatures = 0\n" for file in folder.glob("*/node.toml")}
-        self.usual[folder / "node-1/node.toml"] += f'[metrics]\nlisten = "127.0.0.1:{self.metrics_port}"\n'
-        for file, text in self.usual.items():
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.metrics_port = cluster, free_port()
+        self.without_sink = {file: file.read_text() for file in cluster.configs}
+        self.without_sink[cluster.configs[0]] += f'[metrics]\nlisten = "127.0.0.1:{self.metrics_port}"\n'
+        for file, text in self.without_sink.items():
             file.write_text(text)
             file.with_name("secret").touch(0o600)
             file.with_name("secret").write_bytes(b"whsec_" + base64.b64encode(os.urandom(32)))
 
-    def tally(self, words: str, given: bytes = b"") -> bytes:
-        environment = {**os.environ, "TALLY_PROFILE": str(self.folder / "client/profile.toml")}
-        command = [str(self.program), "--json", *words.split()]
-        return subprocess.run(command, input=given, env=environment, capture_output=True, check=False).stdout
-
-    def pids(self) -> dict[Path, int]:
-        """The nodes, by their configuration among the arguments of all processes."""
-        found: dict[Path, int] = {}
-        for arguments in Path("/proc").glob("[0-9]*/cmdline"):
-            with suppress(OSError):
-                words = arguments.read_text().split("\0")
-                found |= {file: int(arguments.parent.name) for file in self.usual if str(file) in words}
-        return found
-
-    def cpu_seconds(self, thread: str = "") -> float:
-        """Of all nodes, or of their threads of one name."""
-        pids = self.pids().values()
-        files = [Path(f"/proc/{pid}/stat") for pid in pids]
-        if thread:
-            tasks = [task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir()]
-            files = [task / "stat" for task in tasks if (task / "comm").read_text().strip() == thread]
-        ticks = sum(int(field) for file in files for field in file.read_text().rsplit(")", 1)[1].split()[11:13])
-        return ticks / os.sysconf("SC_CLK_TCK")
-
-    def use(self, name: str, sink: str, since: str, first_only: bool = False) -> None:
-        """Gives each node this sink alone, or none; or only the first node, which has the long log."""
-        entry = f'[[sink]]\nname = "{name}"\ntenants = ["*"]\n{sink}\nsince = "{since}"\n' if sink else ""
-        for file, pid in self.pids().items():
-            file.write_text(self.usual[file] + ("" if first_only and file.parent.name != "node-1" else entry))
+    def use(self, name: str, settings: str, since: str, first_node_only: bool = False) -> None:
+        """Makes this the only sink. Empty settings remove all sinks."""
+        sink = f'[[sink]]\nname = "{name}"\ntenants = ["*"]\n{settings}\nsince = "{since}"\n' if settings else ""
+        for file, pid in zip(self.cluster.configs, self.cluster.pids, strict=True):
+            file.write_text(
+                self.without_sink[file] + ("" if first_node_only and file.parent.name != "node-1" else sink)
+            )
             os.kill(pid, signal.SIGHUP)
         time.sleep(0.5)
 
@@ -116,70 +72,40 @@ class Cluster:
             lines = page.read().decode().splitlines()
         return next((float(line.split()[-1]) for line in lines if line.startswith(series + " ")), 0.0)
 
-    def sign(self, load: str) -> tuple[float, float, float]:
-        """Signatures a second, the nodes' milliseconds of CPU for each, and the sinks' percent of that."""
-        before, sink_before = self.cpu_seconds(), self.cpu_seconds("sink")
-        result: dict[str, Any] = json.loads(self.tally(f"bench sign {load} --concurrency 16 --seconds 5"))["signing"]
-        used, sink_used = self.cpu_seconds() - before, self.cpu_seconds("sink") - sink_before
-        return result["rate"], 1_000 * used / result["done"], 100 * sink_used / used
+    def cpu_percent(self, name: str, settings: str) -> float:
+        """The sink threads' share of the nodes' CPU time while the cluster signs."""
+        self.use(name, settings, datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"))
+        nodes = [Path(f"/proc/{pid}") for pid in self.cluster.pids]
+        threads = [task for node in nodes for task in node.glob("task/*") if (task / "comm").read_text() == "sink\n"]
+        nodes_before, threads_before = sum(map(cpu_ms, nodes)), sum(map(cpu_ms, threads))
+        self.cluster.bench("sign fast --concurrency 16 --seconds 3")
+        return 100 * (sum(map(cpu_ms, threads)) - threads_before) / (sum(map(cpu_ms, nodes)) - nodes_before)
+
+    def catch_up(self, name: str, settings: str) -> tuple[float, float]:
+        """Sends the first node's whole log to a new sink. Returns the number of events, and the events per second."""
+        start = time.monotonic()
+        self.use(name, settings, "beginning", first_node_only=True)
+        wait_for("the sink", lambda: self.metric(f'tally_sink_behind_leaves{{sink="{name}"}}') == 0)
+        events = self.metric(f'tally_sink_events_total{{sink="{name}"}}')
+        return events, events / (time.monotonic() - start)
 
 
-def by_turns(cluster: Cluster, load: str, sinks: dict[str, str], behind: bool) -> None:
-    runs: dict[str, list[tuple[float, float, float]]] = {name: [] for name in sinks}
-    for run in range(RUNS):
-        for name, sink in sinks.items():
-            now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-            cluster.use(name, sink, f"1970-01-0{run + 1}" if behind else now, first_only=behind)
-            runs[name].append(cluster.sign(LOADS[load]))
-    for name, figures in runs.items():
-        rate, cpu, share = (statistics.median(column) for column in zip(*figures))
-        print(f"| {load} | {name}{', far behind' * behind} | {rate:.0f} | {cpu:.2f} | {share:.1f} % |", flush=True)
-
-
-def catch_up(cluster: Cluster, name: str, sink: str) -> None:
-    count = f'tally_sink_events_total{{sink="{name}"}}'
-    before, began = cluster.metric(count), time.monotonic()
-    cluster.use(name, sink, "beginning")
-    while cluster.metric(f'tally_sink_behind_leaves{{sink="{name}"}}') > 0:
-        time.sleep(0.5)
-    events, seconds = cluster.metric(count) - before, time.monotonic() - began
-    print(f"| {name} | {events:.0f} events in {seconds:.0f} s | {events / seconds:.0f} a second |", flush=True)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tally", type=Path, default=Path("target/release/tally"))
-    parser.add_argument("--events", type=int, default=1_000_000, help="how far behind a sink is")
-    arguments = parser.parse_args()
-    tally, http, nats = arguments.tally.absolute(), free_port(), free_port()
-    sinks = {
-        "none": "",
+def run(stack: ExitStack, programs: Path) -> None:
+    http, nats = free_port(), free_port()
+    kinds = {
         "webhook": f'kind = "webhook"\nurl = "http://127.0.0.1:{http}"\nallow = ["127.0.0.1"]\nsecret_file = "secret"',
         "nats": f'kind = "nats"\nurl = "nats://127.0.0.1:{nats}"',
     }
-    multiprocessing.Process(target=answer_webhooks, args=(http,), daemon=True).start()
-    with tempfile.TemporaryDirectory() as scratch:
-        cluster = Cluster(tally, Path(scratch) / "cluster")
-        with (
-            running("nats-server", "-a", "127.0.0.1", "-p", str(nats), "-js", "-sd", scratch),
-            running(tally, "dev", "up", "--dir", cluster.folder),
-        ):
-            while not json.loads(cluster.tally("node status")).get("well"):
-                time.sleep(1)
-            make_stream(nats)
-            cluster.tally("key create hot --scheme ecdsa-secp256k1 --threshold 2")
-            cluster.tally("key create fast --scheme ed25519 --threshold 2 --purpose message")
-            for load in LOADS:
-                by_turns(cluster, load, sinks, behind=False)
-            cluster.use("none", "", "")
-            # A refused payment is the quickest way to two events with amount and payee.
-            refused = json.dumps(json.loads((cluster.folder / "examples/usdc-5000.json").read_text())).encode() + b"\n"
-            for _ in range(arguments.events // 2 // BATCH):
-                cluster.tally("batch hot -", refused * BATCH)
-            by_turns(cluster, "Ed25519", sinks, behind=True)
-            for name in ("webhook", "nats"):
-                catch_up(cluster, name, sinks[name])
-
-
-if __name__ == "__main__":
-    main()
+    multiprocessing.Process(target=serve_webhooks, args=(http,), daemon=True).start()
+    cluster = Cluster(stack, programs)
+    stack.enter_context(running("nats-server", "-a", "127.0.0.1", "-p", str(nats), "-js", "-sd", cluster.folder))
+    sinks = Sinks(cluster)
+    cluster.start()
+    make_stream(nats)
+    percents = medians([sinks.cpu_percent(*kind) for kind in kinds.items()] for _ in range(RUNS))
+    sinks.use("none", "", "")
+    denied = json.dumps(json.loads((cluster.folder / "examples/usdc-5000.json").read_text())) + "\n"
+    cluster.run("batch hot -", denied * DENIED_REQUESTS)
+    header("Events", "sink", "share of the nodes' CPU time, %", "events in the backlog", "events per second")
+    for (name, settings), percent in zip(kinds.items(), percents, strict=True):
+        row(name, percent, *sinks.catch_up(f"{name}-backlog", settings))

@@ -1,0 +1,58 @@
+"""Measures every figure of docs/reference/benchmarks.md. Run it from the repository's root with `make bench`."""
+
+import argparse
+import json
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import events
+import replicas
+import workloads
+
+SECTIONS = {
+    "workloads": workloads.run,
+    "presignatures": workloads.presignatures,
+    "events": events.run,
+    "replicas": replicas.run,
+}
+
+PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-activity", "tally-chains"]
+CRITERION = ["--bench", "--warm-up-time=0.5", "--measurement-time=1"]
+# The benchmarks of single crates, with their arguments.
+COMPONENTS: dict[str, list[str]] = {
+    "decision": CRITERION,
+    "psbt": CRITERION,
+    "vault": ["--bench"],
+    "search": ["--bench"],
+    "isolation": ["--bench"],
+    "deadline": ["--bench"],
+    "overload": ["--bench"],
+}
+
+
+def build() -> dict[str, Path]:
+    """Builds all executables before the first measurement, and returns them by name."""
+    command = ["cargo", "build", "--locked", "--release", "--bins", "--message-format=json-render-diagnostics"]
+    command += [f"--package={name}" for name in PACKAGES] + [f"--bench={name}" for name in COMPONENTS]
+    messages = map(json.loads, subprocess.check_output(command).splitlines())
+    return {message["target"]["name"]: Path(message["executable"]) for message in messages if message.get("executable")}
+
+
+def main() -> None:
+    names = [*SECTIONS, *COMPONENTS]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", action="append", choices=names, help="measure only this section; can be repeated")
+    selected = parser.parse_args().only or names
+    executables = build()
+    for name in selected:
+        if name in SECTIONS:
+            with ExitStack() as stack:
+                SECTIONS[name](stack, executables["tally"].parent)
+        else:
+            print(f"\n## {name}\n", flush=True)
+            subprocess.run([executables[name], *COMPONENTS[name]], check=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,113 @@
+"""A development cluster to measure, and the processes around it."""
+
+import json
+import os
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+# The longest wait for a start or for background work. A run that needs more has hung.
+WAIT_MAX_SECONDS = 600
+
+# Without presignatures, all the work for a signature falls into the run that requests it.
+NO_PRESIGNATURES = "[signing]\npresignatures = 0\n"
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return int(server.getsockname()[1])
+
+
+def wait_for(description: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WAIT_MAX_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"timed out while waiting for {description}")
+        time.sleep(0.1)
+
+
+@contextmanager
+def running(*command: str | Path, user: int | None = None) -> Iterator[int]:
+    """Runs a program in the background, and yields its process ID."""
+    quiet = subprocess.DEVNULL
+    with subprocess.Popen(command, stdout=quiet, stderr=quiet, user=user, cwd="/") as process:
+        try:
+            yield process.pid
+        finally:
+            process.terminate()
+
+
+def cpu_ms(process: Path) -> float:
+    """The CPU time of the process or thread that has this folder in /proc."""
+    user, system = (process / "stat").read_text().rsplit(")", 1)[1].split()[11:13]
+    return 1_000 * (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """One run of `tally bench`. A batch of cards is a single call, so it has no latencies."""
+
+    count: int
+    rate: float
+    p50_ms: float = 0
+    p99_ms: float = 0
+    baseline_p50_ms: float = 0
+
+
+class Cluster:
+    """Three signers and two witnesses. They run from `start` until the stack closes."""
+
+    def __init__(self, stack: ExitStack, programs: Path, settings: str = NO_PRESIGNATURES) -> None:
+        self.stack, self.programs = stack, programs
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self.profile = self.folder / "client/profile.toml"
+        self.pids: list[int] = []
+        self.tally("dev init --base-port 0 --dir .")
+        self.configs = sorted(self.folder.glob("*/node.toml"))
+        for file in self.configs:
+            file.write_text(file.read_text() + settings)
+
+    def start(self) -> None:
+        self.pids = [self.start_node(file) for file in self.configs]
+        self.wait_until_healthy()
+        self.tally("key create hot --scheme ecdsa-secp256k1 --threshold 2")
+        self.tally("key create fast --scheme ed25519 --threshold 2 --purpose message")
+        self.tally("domain create cards --home node-1 --reuse random")
+        self.tally("wrap create vault --home node-1")
+
+    def start_node(self, config: Path) -> int:
+        return self.stack.enter_context(running(self.programs / "tallyd", "--config", config))
+
+    def wait_until_healthy(self) -> None:
+        wait_for("a healthy cluster", lambda: self.run("node status").returncode == 0)
+
+    def run(self, arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        command = [str(self.programs / "tally"), "--json", *arguments.split()]
+        env = {**os.environ, "TALLY_PROFILE": str(self.profile)}
+        return subprocess.run(
+            command, input=stdin, env=env, cwd=self.folder, capture_output=True, text=True, check=False
+        )
+
+    def tally(self, arguments: str) -> dict[str, Any]:
+        result = self.run(arguments)
+        if result.returncode != 0:
+            raise SystemExit(f"`tally {arguments}` failed: {result.stdout}{result.stderr}")
+        output: dict[str, Any] = json.loads(result.stdout)
+        return output
+
+    def bench(self, arguments: str) -> Measurement:
+        """Measures a workload. With `--purpose`, the result is that of revealing cards."""
+        output = self.tally(f"bench {arguments}")
+        members = ("revealing", "signing", "keeping", "wrapping")
+        calls: dict[str, Any] = next((output[name] for name in members if name in output), {})
+        if calls.get("errors") or output.get("refused"):
+            raise SystemExit(f"calls of `tally bench {arguments}` failed: {output}")
+        if not calls:
+            return Measurement(output["kept"], output.get("revealed_per_second", output["kept_per_second"]))
+        return Measurement(calls["done"], calls["rate"], calls["p50_ms"], calls["p99_ms"], output["floor"]["p50_ms"])
