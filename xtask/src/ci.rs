@@ -95,6 +95,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     stages.run("generated code", || codegen::check(root));
     if stages.run("build, with clippy", || execute(root, linting_cargo().args(BUILD_ALL))) {
         stages.run("programs that must not compile", || compile_fail::run(root, Errors::Compare));
+        stages.run("doctests", || execute(root, linting_cargo().args(["test", "--locked", "--workspace", "--doc"])));
         stages.run("manual", || manual::check(root));
         stages.run("licences, bans and sources", || deny(root, &["licenses", "bans", "sources"]));
         stages.run("programs of the last release", || released::programs(root).map(drop));

@@ -246,7 +246,7 @@ fn unfinished_code_markers_and_ignored_tests_are_refused() {
         ("// TODO(#12): said in an issue", 0),
         ("const A: &str = \"TODO todo!()\";", 0),
         ("#[serde(ignore)]\nfn todo() {}", 0),
-        ("/// ```\n/// f();\n/// ```\nfn f() {}", 1),
+        ("/// ```\n/// f();\n/// ```\nfn f() {}", 0),
         ("/// ```text\n/// a -> b\n/// ```\nfn f() {}", 0),
     ];
     for (source, findings) in cases {

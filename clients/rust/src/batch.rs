@@ -25,6 +25,18 @@ type OneOutcome = Result<Signed, ClientError>;
 
 impl Client {
     /// Signs many intents, as [`Client::batch_sign_each`]. The answers are in the order of the intents.
+    ///
+    /// # Examples
+    /// ```
+    /// # async fn example(client: tally_client::Client, intents: Vec<tally_client::SignedIntent>)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// for (intent, result) in intents.iter().zip(client.batch_sign(&intents).await) {
+    ///     if let Err(error) = result {
+    ///         eprintln!("{}: {error}", intent.request_id());
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn batch_sign(&self, intents: &[SignedIntent]) -> Vec<Result<Signed, ClientError>> {
         let mut outcomes: Vec<_> = intents.iter().map(|_| None).collect();
         let store = |at: usize, outcome| {

@@ -17,6 +17,14 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. `ALREADY_SIGNED` means that it is too late. `IN_DOUBT` means that too few nodes responded, and
     /// the call should be retried.
+    ///
+    /// # Examples
+    /// ```
+    /// # async fn example(client: tally_client::Client, intent: tally_client::SignedIntent)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = client.cancel_request(intent.request_id()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn cancel_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let request = self.find_request(id).await?;
         self.send_cancellation(&self.cancellation(&request)?).await

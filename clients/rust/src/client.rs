@@ -49,6 +49,19 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Profile`] if the profile has no valid TLS identity, or [`ClientError::NoRuntime`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::{Client, Profile};
+    ///
+    /// # async fn example()
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::new(Profile::load("client/profile.toml".as_ref())?)?;
+    /// for key in client.keys().await? {
+    ///     println!("{}", key.name);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn new(profile: Profile) -> Result<Self, ClientError> {
         let links = channel::links(&profile)?;
         Ok(Self {
@@ -113,7 +126,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
-    pub fn seal(&self, order: RequestParams) -> Result<SignedIntent, ClientError> {
+    pub fn sign_intent(&self, order: RequestParams) -> Result<SignedIntent, ClientError> {
         order.seal(&self.profile)
     }
 
@@ -121,6 +134,26 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`]; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the request may still complete.
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::{KeyName, Reason};
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let params = RequestParams::sign_message(KeyName::parse("fast")?, b"hello".to_vec());
+    /// let intent = client.sign_intent(params)?;
+    /// match client.sign(&intent).await {
+    ///     Ok(signed) => println!("{:02x?}", signed.signature),
+    ///     Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::PolicyDenied) => {
+    ///         println!("denied: {error}");
+    ///     }
+    ///     // After any other error, sending the same intent again cannot produce a second signature.
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn sign(&self, intent: &SignedIntent) -> Result<Signed, ClientError> {
         let request = v1::SignRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::SignRequest| async move {
@@ -140,6 +173,19 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`], as for [`Client::sign`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::{KeyName, KeySpec, Purpose, Scheme, Threshold};
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3)?, purpose: Purpose::Message };
+    /// let intent = client.sign_intent(RequestParams::create_key(KeyName::parse("fast")?, spec))?;
+    /// let key = client.create_key(&intent).await?.key;
+    /// # Ok(()) }
+    /// ```
     pub async fn create_key(&self, intent: &SignedIntent) -> Result<CreatedKey, ClientError> {
         let request = v1::CreateKeyRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateKeyRequest| async move { KeyServiceClient::new(c).create_key(r).await };
@@ -166,6 +212,19 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`]; `REQUEST_NOT_FOUND` only if no node that answers knows the request.
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestState;
+    ///
+    /// # async fn example(client: tally_client::Client, intent: tally_client::SignedIntent)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let request = client.find_request(intent.request_id()).await?;
+    /// if let RequestState::Completed(Some(signed)) = request.state {
+    ///     println!("{:02x?}", signed.signature);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn find_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let mut unknown = None;
         let mut failure = None;
@@ -222,6 +281,16 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_domain::{DerivationPath, KeyName};
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let child = client.derive(&KeyName::parse("hot")?, &DerivationPath::parse("m/0/7")?).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn derive(&self, name: &KeyName, path: &DerivationPath) -> Result<Child, ClientError> {
         let request = v1::DeriveKeyRequest { name: name.to_string(), path: path.steps().to_vec() };
         let send = |c, r: v1::DeriveKeyRequest| async move { KeyServiceClient::new(c).derive_key(r).await };

@@ -16,6 +16,21 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the freeze may have taken
     /// effect anyway.
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::Scope;
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let intent = client.sign_intent(RequestParams::freeze(&Scope::All)?)?;
+    /// let frozen = client.freeze(&intent).await?;
+    /// for key in client.not_yet_stopped(&frozen).await? {
+    ///     eprintln!("{key} can still sign");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn freeze(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {
         let request = v1::FreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::FreezeRequest| async move { FreezeServiceClient::new(c).freeze(r).await };

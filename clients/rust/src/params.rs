@@ -367,7 +367,7 @@ impl RequestParams {
 
     /// Whether the intent has these request parameters. The validity period is ignored, and the request ID is compared
     /// only if `self` sets one.
-    pub fn is_asked_by(&self, sealed: &SignedIntent) -> bool {
+    pub fn matches_intent(&self, sealed: &SignedIntent) -> bool {
         let intent = sealed.intent();
         let params = Self {
             action: intent.action,

@@ -1,5 +1,9 @@
-//! Deprecated names that released programs import. They are re-exports, because a type alias cannot be used as a
-//! tuple constructor or to import variants.
+//! Deprecated names that released programs use. They give no compiler warning, which would break programs that deny
+//! warnings. The types are re-exports, because a type alias cannot be used to import variants.
+
+use crate::{Client, ClientError, Draft, RequestParams, SignedIntent};
+use tally_domain::RequestId;
+use tally_domain::source::Attestation;
 
 /// Deprecated name of [`crate::Acknowledgements`].
 pub use crate::Acknowledgements as Told;
@@ -37,3 +41,34 @@ pub use crate::SignedIntent as SealedIntent;
 pub use crate::StateSyncInfo as LearningInfo;
 /// Deprecated name of [`crate::SyncSourceInfo`].
 pub use crate::SyncSourceInfo as TellerInfo;
+
+impl Client {
+    /// Deprecated name of [`Self::sign_intent`].
+    pub fn seal(&self, params: RequestParams) -> Result<SignedIntent, ClientError> {
+        self.sign_intent(params)
+    }
+
+    /// Deprecated name of [`Self::new_request_id`].
+    pub fn draw_request_id(&self) -> Result<RequestId, ClientError> {
+        self.new_request_id()
+    }
+}
+
+impl RequestParams {
+    /// Deprecated name of [`Self::matches_intent`].
+    pub fn is_asked_by(&self, intent: &SignedIntent) -> bool {
+        self.matches_intent(intent)
+    }
+}
+
+impl Draft {
+    /// Deprecated name of [`Self::attestation_request`].
+    pub fn source_request(&self) -> Vec<u8> {
+        self.attestation_request()
+    }
+
+    /// Deprecated name of [`Self::add_attestation`].
+    pub fn add_statement(&mut self, response: &[u8]) -> Result<Attestation, ClientError> {
+        self.add_attestation(response)
+    }
+}

@@ -119,6 +119,22 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::{BoundCard, RequestParams};
+    /// use tally_domain::{KeyName, SecretBytes};
+    /// use tally_tokenization::Call;
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let id = client.new_request_id()?;
+    /// let card = BoundCard::new(client.profile(), id, SecretBytes::new(b"4242424242424242".to_vec()), None)?;
+    /// let call = Call::Tokenize { card: card.commitment() };
+    /// let params = RequestParams::tokens(KeyName::parse("cards")?, "", call).request_id(id);
+    /// let token = client.tokenize(&client.sign_intent(params)?, &card).await?.token;
+    /// # Ok(()) }
+    /// ```
     pub async fn tokenize(&self, intent: &SignedIntent, card: &BoundCard) -> Result<Tokenized, ClientError> {
         // The wire message holds a plain copy of the card number, and is cloned for each attempt.
         let make = || v1::TokenizeRequest {
@@ -135,6 +151,20 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::KeyName;
+    /// use tally_tokenization::{Call, pan::Form};
+    ///
+    /// # async fn example(client: tally_client::Client, token: tally_domain::token::CardToken)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let call = Call::Reveal { token, form: Form::Full };
+    /// let params = RequestParams::tokens(KeyName::parse("cards")?, "refund", call);
+    /// let number = client.reveal(&client.sign_intent(params)?).await?.value;
+    /// # Ok(()) }
+    /// ```
     pub async fn reveal(&self, intent: &SignedIntent) -> Result<Revealed, ClientError> {
         let request = v1::RevealRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::RevealRequest| async move { TokenServiceClient::new(c).reveal(r).await };

@@ -50,7 +50,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Randomness`].
-    pub fn draw_request_id(&self) -> Result<RequestId, ClientError> {
+    pub fn new_request_id(&self) -> Result<RequestId, ClientError> {
         random_request_id()
     }
 
@@ -59,6 +59,19 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the call may still complete.
     /// This also applies to the calls below.
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::{EncryptionContext, KeyName};
+    ///
+    /// # async fn example(client: tally_client::Client)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
+    /// let params = RequestParams::generate_data_key(KeyName::parse("vault")?, context, 32, true);
+    /// let data_key = client.generate_data_key(&client.sign_intent(params)?).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn generate_data_key(&self, intent: &SignedIntent) -> Result<DataKey, ClientError> {
         let request = v1::GenerateDataKeyRequest { intent: Some(intent.to_wire()) };
         let send =
@@ -70,6 +83,22 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::{BoundPlaintext, RequestParams};
+    /// use tally_domain::{EncryptionContext, KeyName};
+    ///
+    /// # async fn example(client: tally_client::Client, secret: tally_domain::SecretBytes)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
+    /// // The plaintext is bound to the request ID, so the ID comes first.
+    /// let id = client.new_request_id()?;
+    /// let plaintext = BoundPlaintext::new(client.profile(), id, secret)?;
+    /// let params = RequestParams::wrap(KeyName::parse("vault")?, context, &plaintext).request_id(id);
+    /// let blob = client.wrap(&client.sign_intent(params)?, &plaintext).await?.blob;
+    /// # Ok(()) }
+    /// ```
     pub async fn wrap(&self, intent: &SignedIntent, plain: &BoundPlaintext) -> Result<Wrapped, ClientError> {
         let request = v1::WrapRequest {
             intent: Some(intent.to_wire()),
@@ -84,6 +113,20 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
+    ///
+    /// # Examples
+    /// ```
+    /// use tally_client::RequestParams;
+    /// use tally_domain::{EncryptionContext, KeyName};
+    ///
+    /// # async fn example(client: tally_client::Client, blob: Vec<u8>)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// // The context must be the one that the blob was wrapped with.
+    /// let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
+    /// let params = RequestParams::unwrap(KeyName::parse("vault")?, context, &blob);
+    /// let secret = client.unwrap(&client.sign_intent(params)?, &blob).await?.plaintext;
+    /// # Ok(()) }
+    /// ```
     pub async fn unwrap(&self, intent: &SignedIntent, wrapped: &[u8]) -> Result<Unwrapped, ClientError> {
         let request = v1::UnwrapRequest { intent: Some(intent.to_wire()), wrapped: wrapped.to_vec() };
         let send = |c, r: v1::UnwrapRequest| async move { KeyWrapServiceClient::new(c).unwrap(r).await };

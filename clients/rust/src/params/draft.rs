@@ -42,7 +42,7 @@ impl Draft {
     }
 
     /// Returns the message to send to each risk provider: a protobuf `SourceRequest`.
-    pub fn source_request(&self) -> Vec<u8> {
+    pub fn attestation_request(&self) -> Vec<u8> {
         source::request_for(&self.intent)
     }
 
@@ -52,7 +52,7 @@ impl Draft {
     /// # Errors
     /// [`ClientError::Order`] if the response is not a valid attestation, is about another request, or is the
     /// provider's second one.
-    pub fn add_statement(&mut self, response: &[u8]) -> Result<Attestation, ClientError> {
+    pub fn add_attestation(&mut self, response: &[u8]) -> Result<Attestation, ClientError> {
         let bad = |want| ClientError::Order { field: "statement", want };
         let read =
             Envelope::decode(response).ok().and_then(|envelope| Some((Attestation::claimed(&envelope)?, envelope)));
