@@ -18,7 +18,6 @@ mod signing;
 mod stored;
 mod target;
 mod token;
-pub(crate) mod unlisted;
 mod wrap;
 
 use crate::fault::{Class, Fault};

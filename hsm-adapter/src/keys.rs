@@ -1,10 +1,11 @@
 //! The keys that a node stores in its HSM: their templates, their lookup, and the check of their attributes (S-4.4).
 //! Callers hold the module's lock for changing objects.
 
+pub mod identity;
+pub mod signing_keys;
+
 use crate::config::{Role, config_error};
 use crate::fault::Fault;
-use crate::identity;
-use crate::signing_keys;
 use crate::templates::Templates;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};

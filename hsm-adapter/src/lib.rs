@@ -17,8 +17,8 @@
 //! is unavailable, the standby wraps and serves token domains. Nothing else fails over.
 //!
 //! [`Pkcs11Hsm`] submits each operation to a pool of worker threads, each with its own session (`pool`,
-//! `worker_session`). Every wait ends at the operation's deadline (`turn`, `gate`). Errors are classified by return
-//! code and function (`fault`). A lost session is replaced and the operation retried, while a device failure counts
+//! `worker_session`). Every wait ends at the operation's deadline (`deadline`, `gate`). Errors are classified by
+//! return code and function (`fault`). A lost session is replaced and the operation retried. A device failure counts
 //! towards the circuit breaker (`health`, `breaker`). Differences between HSMs are described as data (`profile`,
 //! `templates`, `profiles/*.toml`). Computations on which all HSMs must agree are tested before use (`selftest`). IVs
 //! come from a counter (`iv`).
@@ -54,7 +54,6 @@ mod fault;
 mod gate;
 mod health;
 mod hsm;
-mod identity;
 mod iv;
 mod keys;
 pub mod memory;
@@ -67,16 +66,14 @@ mod pin;
 mod pool;
 mod probe;
 mod profile;
+mod raw_mechanism;
 mod remote;
 mod schemes;
-mod seal;
 mod selftest;
 mod serve;
-mod signing_keys;
 mod softhsm_lock;
 mod spy;
 mod templates;
-mod token;
 mod wire;
 mod worker_session;
 

@@ -1,5 +1,9 @@
 //! PKCS#11 modules: each is loaded once in a process and never unloaded.
 
+mod token;
+
+pub use token::{LoginGuard, OpenSession, Pkcs11Token};
+
 use crate::config::{Config, Mode, config_error};
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, code_name};
@@ -7,7 +11,6 @@ use crate::gate::{Gate, ModuleGuard};
 use crate::owner_process::OwnerProcess;
 use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
-use crate::token::Pkcs11Token;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::TokenInfo;

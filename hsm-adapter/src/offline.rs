@@ -4,8 +4,8 @@
 use crate::config::{Config, Mode, Role, config_error};
 use crate::deadline::OpDeadline;
 use crate::fault::Fault;
+use crate::module::LoginGuard;
 use crate::module::Module;
-use crate::token::LoginGuard;
 use crate::worker_session::oaep;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};

@@ -11,7 +11,7 @@ use crate::config::{Config, Role};
 use crate::hsm::Pkcs11Hsm;
 use crate::pairing::{ensure_distinct, ensure_paired};
 use crate::remote::{RemoteConfig, RemoteHsm, compare_pair_remote};
-use crate::seal::NO_CHECK_VALUE;
+use crate::worker_session::seal::NO_CHECK_VALUE;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,12 +1,12 @@
 //! Probes an HSM's capabilities at connection time, using session keys that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
-use crate::identity;
+use crate::keys::identity;
 use crate::profile::{Capabilities, GcmIv, Probed, UnwrapValueLen};
 use crate::schemes::Schemes;
-use crate::seal;
 use crate::selftest;
 use crate::worker_session::WorkerSession;
+use crate::worker_session::seal;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;

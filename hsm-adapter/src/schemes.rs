@@ -1,9 +1,9 @@
 //! Probes which signing keys an HSM can generate, using session key pairs that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
-use crate::signing_keys;
+use crate::keys::signing_keys;
+use crate::module::Pkcs11Token;
 use crate::templates::Templates;
-use crate::token::Pkcs11Token;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use tally_domain::HsmScheme;

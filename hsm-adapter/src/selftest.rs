@@ -5,7 +5,7 @@ use crate::config::config_error;
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
 use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
-use crate::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES, decrypt, encrypt};
+use crate::worker_session::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES, decrypt, encrypt};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;

@@ -4,7 +4,7 @@
 //! because a transient fault must not weaken a key that lives for years.
 
 use crate::fault::{Class, Fault};
-use crate::signing_keys;
+use crate::keys::signing_keys;
 use cryptoki::object::Attribute;
 use cryptoki::session::Session;
 use serde::{Deserialize, Serialize};

@@ -5,14 +5,14 @@
 //! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
 
 mod backup;
-mod fault;
+mod error;
 mod pairing;
 mod request;
 mod response;
 mod status;
 mod vault;
 
-pub use fault::WireError;
+pub use error::WireError;
 pub use pairing::PairingRequest;
 pub use request::{Hello, HsmSettings, ProcessTask, Request};
 pub use response::{Pulse, Response, WireResult, outcome};

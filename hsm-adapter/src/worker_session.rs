@@ -2,6 +2,7 @@
 
 mod backup;
 mod kek;
+pub mod seal;
 mod signing_keys;
 mod transfer;
 mod vault;
@@ -13,13 +14,12 @@ use crate::config::Role;
 use crate::deadline::OpDeadline;
 use crate::fault::{Class, Fault};
 use crate::gate::{ObjectLock, WorkerId};
-use crate::identity;
 use crate::iv::{IV_BYTES, IvGenerator};
+use crate::keys::identity;
 use crate::keys::{self, Key, KeyRules, generate};
+use crate::module::{OpenSession, Pkcs11Token};
 use crate::profile::{Capabilities, GcmIv, Profile};
-use crate::seal;
 use crate::templates::Templates;
-use crate::token::{OpenSession, Pkcs11Token};
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState};
 use std::cell::RefCell;

@@ -4,7 +4,7 @@
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
-use crate::signing_keys;
+use crate::keys::signing_keys;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::ports::hsm::ObjectId;
@@ -15,7 +15,7 @@ const SIGNATURES: u8 = 16;
 
 pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let templates = target.templates();
-    let scheme = target.call("C_GenerateKeyPair or C_Sign", |s| crate::identity::choose_scheme(s, templates))?;
+    let scheme = target.call("C_GenerateKeyPair or C_Sign", |s| crate::keys::identity::choose_scheme(s, templates))?;
     let (pair, id) = pair(target, scheme)?;
     let public = [Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())];
     let public_keys = target.call("C_FindObjects", |s| s.find_objects(&public))?;

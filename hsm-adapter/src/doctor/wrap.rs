@@ -1,11 +1,11 @@
 //! Wrapping keys under keys: AES-KW (RFC 3394) and AES-KWP (RFC 5649).
 
 use super::target::Target;
-use super::unlisted::standard_kwp;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::probe;
 use crate::profile::{SelfTest, UnwrapValueLen};
+use crate::raw_mechanism::standard_kwp;
 use crate::selftest;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;

@@ -1,7 +1,7 @@
 //! Responses from the module's process, and the encoding of each port result as a response.
 
 use super::backup::{WireInstalled, WireRecoverable};
-use super::fault::WireError;
+use super::error::WireError;
 use super::pairing::{WirePartnerInfo, WireProof};
 use super::status::WireStatus;
 use super::{Bytes, Malformed, WireRowSeal};

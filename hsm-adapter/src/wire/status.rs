@@ -1,6 +1,6 @@
 //! [`HsmStatus`] on the wire.
 
-use super::fault::{WireError, intern_name};
+use super::error::{WireError, intern_name};
 use serde::{Deserialize, Serialize};
 use tally_domain::ports::hsm::{BreakerState, HsmStatus, Isolation, Latency, PinState};
 

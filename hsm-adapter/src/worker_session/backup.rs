@@ -3,13 +3,14 @@
 //! backup works, and the stored key is not extractable.
 
 use super::WorkerSession;
+use super::seal;
 use super::transfer::{RSA_EXPONENT, oaep};
 use crate::config::{Role, config_error};
-use crate::doctor::unlisted::without_parameters;
 use crate::fault::{Class, Fault};
+use crate::keys::signing_keys;
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
-use crate::{seal, signing_keys};
+use crate::raw_mechanism::without_parameters;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;

@@ -1,10 +1,10 @@
 //! Creates KEKs, imports those of the primary HSM, and wraps data under them.
 
+use super::seal;
 use super::{Attempt, WorkerSession};
 use crate::config::{Role, config_error};
 use crate::fault::{Class, Fault};
 use crate::keys::Key;
-use crate::seal;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{DataKey, GeneratedKek, HsmError, KekId, KeyCheckValue, SealParams};

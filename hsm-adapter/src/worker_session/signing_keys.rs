@@ -3,7 +3,7 @@
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
 use crate::keys::Key;
-use crate::signing_keys;
+use crate::keys::signing_keys;
 use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 

@@ -2,12 +2,12 @@
 //! process in plaintext. Each is generated in an HSM and exported wrapped (AES-KW, RFC 3394).
 
 use super::WorkerSession;
+use super::seal;
 use crate::config::{Role, config_error};
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::{GcmIv, UnwrapValueLen};
-use crate::seal;
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};

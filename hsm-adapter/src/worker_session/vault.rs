@@ -1,13 +1,13 @@
 //! Keys of token domains. Each session unwraps its own non-extractable copies of the data keys of strict domains. It
 //! caches them until all data keys are discarded or the session ends.
 
+use super::seal;
 use super::{Attempt, WorkerSession};
 use crate::config::{Role, config_error};
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES};
 use crate::profile::{GcmIv, UnwrapValueLen};
-use crate::seal;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;

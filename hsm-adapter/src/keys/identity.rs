@@ -3,9 +3,9 @@
 
 use crate::config::config_error;
 use crate::fault::{Class, Fault};
+use crate::keys::signing_keys;
 use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key};
 use crate::profile::EcPoint;
-use crate::signing_keys;
 use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::Session;
