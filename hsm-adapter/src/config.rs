@@ -1,5 +1,6 @@
 //! The adapter's configuration: the HSM, its PIN and the number of workers.
 
+use crate::fault::config_error;
 use crate::profile::Profile;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -68,9 +69,4 @@ impl Config {
             Err(config_error(format!("the HSM needs 1 to {WORKERS_MAX} workers and a deadline above zero")))
         }
     }
-}
-
-/// An error that an operator must fix.
-pub(crate) fn config_error(what: String) -> HsmError {
-    HsmError::Configuration { detail: what }
 }

@@ -1,6 +1,5 @@
 //! Classifies PKCS#11 errors by return code and function. One table serves all modules.
 
-use crate::config::config_error;
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 use cryptoki_sys::CKR_AEAD_DECRYPT_FAILED;
@@ -223,6 +222,11 @@ pub fn code_name(rv: RvError) -> String {
         name.push(c.to_ascii_uppercase());
     }
     name
+}
+
+/// An error that an operator must fix.
+pub fn config_error(detail: String) -> HsmError {
+    HsmError::Configuration { detail }
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use crate::breaker::Breaker;
 use crate::fault::{Class, Fault};
 use crate::pool::Priority;
 use std::hash::{BuildHasher as _, RandomState};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::{BreakerState, HsmError, Latency, PinState};
+use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
 /// The interval between checks of a healthy HSM, about as often as an operator would look at it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -302,6 +303,32 @@ impl Samples {
         sorted.sort_unstable();
         let at = |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len().checked_sub(1)?)).copied();
         Some(Latency { operation, count: self.count, p50_us: at(50)?, p99_us: at(99)? })
+    }
+}
+
+/// The status of an HSM that was never reached.
+pub fn unreachable_status(module: &Path, label: &str, serial: Option<&str>, isolation: Isolation) -> HsmStatus {
+    HsmStatus {
+        module: module.display().to_string(),
+        model: String::new(),
+        label: label.into(),
+        serial: serial.unwrap_or_default().into(),
+        hardware: String::new(),
+        firmware: String::new(),
+        cryptoki: String::new(),
+        isolation,
+        process: None,
+        restarts: 0,
+        capabilities: String::new(),
+        sessions: 0,
+        hung: 0,
+        queued: 0,
+        breaker: BreakerState::Open,
+        pin: PinState::Good,
+        fault: None,
+        last_signed_ms_ago: None,
+        latencies: Vec::new(),
+        standby: None,
     }
 }
 

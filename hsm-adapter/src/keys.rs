@@ -4,8 +4,8 @@
 pub mod identity;
 pub mod signing_keys;
 
-use crate::config::{Role, config_error};
-use crate::fault::Fault;
+use crate::config::Role;
+use crate::fault::{Fault, config_error};
 use crate::templates::Templates;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};

@@ -52,6 +52,7 @@ pub mod doctor;
 mod environment;
 mod fault;
 mod gate;
+mod gcm;
 mod health;
 mod hsm;
 mod iv;

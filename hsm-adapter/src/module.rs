@@ -4,9 +4,9 @@ mod token;
 
 pub use token::{LoginGuard, OpenSession, Pkcs11Token};
 
-use crate::config::{Config, Mode, config_error};
+use crate::config::{Config, Mode};
 use crate::deadline::OpDeadline;
-use crate::fault::{Fault, code_name};
+use crate::fault::{Fault, code_name, config_error};
 use crate::gate::{Gate, ModuleGuard};
 use crate::owner_process::OwnerProcess;
 use crate::softhsm_lock::TokenDirectory;

@@ -1,11 +1,10 @@
 //! An HSM that holds a recovery key, on a machine without a node. It is used interactively, so it needs no workers or
 //! deadlines.
 
-use crate::config::{Config, Mode, Role, config_error};
+use crate::config::{Config, Mode, Role};
 use crate::deadline::OpDeadline;
-use crate::fault::Fault;
-use crate::module::LoginGuard;
-use crate::module::Module;
+use crate::fault::{Fault, config_error};
+use crate::module::{LoginGuard, Module};
 use crate::worker_session::oaep;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};

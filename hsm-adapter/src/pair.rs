@@ -8,18 +8,18 @@ mod backup;
 mod vault;
 
 use crate::config::{Config, Role};
+use crate::health::unreachable_status;
 use crate::hsm::Pkcs11Hsm;
 use crate::pairing::{ensure_distinct, ensure_paired};
 use crate::remote::{RemoteConfig, RemoteHsm, compare_pair_remote};
 use crate::worker_session::seal::NO_CHECK_VALUE;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    BreakerState, DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState,
-    SealParams, SealingKeyId,
+    DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, SealParams,
+    SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
@@ -251,31 +251,5 @@ fn should_fail_over(error: &HsmError) -> bool {
         HsmError::Down { .. } | HsmError::Device { .. } | HsmError::PinRefused | HsmError::Busy => true,
         HsmError::Deadline { started, .. } => !started,
         _ => false,
-    }
-}
-
-/// The status of an HSM that was never reached.
-pub(crate) fn unreachable_status(module: &Path, label: &str, serial: Option<&str>, isolation: Isolation) -> HsmStatus {
-    HsmStatus {
-        module: module.display().to_string(),
-        model: String::new(),
-        label: label.into(),
-        serial: serial.unwrap_or_default().into(),
-        hardware: String::new(),
-        firmware: String::new(),
-        cryptoki: String::new(),
-        isolation,
-        process: None,
-        restarts: 0,
-        capabilities: String::new(),
-        sessions: 0,
-        hung: 0,
-        queued: 0,
-        breaker: BreakerState::Open,
-        pin: PinState::Good,
-        fault: None,
-        last_signed_ms_ago: None,
-        latencies: Vec::new(),
-        standby: None,
     }
 }

@@ -9,7 +9,8 @@
 
 mod local;
 
-use crate::config::{Config, Role, config_error};
+use crate::config::{Config, Role};
+use crate::fault::config_error;
 use crate::hsm::{CONNECT_TIMEOUT, with_timeout};
 use crate::worker_session::{Proof, SharedState};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! PIN sources (S-4.5): a private file, an open descriptor or a systemd credential. The PIN never comes from an
 //! argument or an environment variable, which other processes on the machine may see.
 
-use crate::config::config_error;
+use crate::fault::config_error;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, Metadata};
 use std::io::Read as _;

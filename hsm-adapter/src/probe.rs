@@ -1,12 +1,12 @@
 //! Probes an HSM's capabilities at connection time, using session keys that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
+use crate::gcm;
 use crate::keys::identity;
 use crate::profile::{Capabilities, GcmIv, Probed, UnwrapValueLen};
-use crate::schemes::Schemes;
+use crate::schemes;
 use crate::selftest;
 use crate::worker_session::WorkerSession;
-use crate::worker_session::seal;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
@@ -26,7 +26,7 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
         ec_point: identity::public(session)?.1,
         unwrap_value_len,
         sessions_max,
-        schemes: Schemes::probe(token, session, profile.templates)?,
+        schemes: schemes::probe(token, session, profile.templates)?,
         self_test: selftest::run(session, gcm_iv, unwrap_value_len)?,
     };
     Ok(Capabilities::new(profile, probed))
@@ -36,7 +36,7 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
 pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
     let key =
         session_key(session, &[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
-    let probed = seal::detect_iv_mode(session, key);
+    let probed = gcm::detect_iv_mode(session, key);
     session.destroy_object(key)?;
     probed
 }

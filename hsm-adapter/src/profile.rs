@@ -1,11 +1,11 @@
 //! Differences between HSMs, described as data. Each known model has a profile, and the capabilities probed at
 //! connection time override it.
 
-use crate::config::config_error;
-use crate::schemes::Schemes;
+use crate::fault::config_error;
 use crate::templates::Templates;
 use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
+use tally_domain::HsmScheme;
 use tally_domain::ports::hsm::HsmError;
 
 /// One file per HSM model. The last is the fallback for all other models.
@@ -184,6 +184,34 @@ impl Capabilities {
             },
             schemes.names().join(" "),
         )
+    }
+}
+
+/// The signature schemes that an HSM supports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Schemes {
+    pub p256: bool,
+    pub secp256k1: bool,
+    pub ed25519: bool,
+    pub rsa: bool,
+}
+
+impl Schemes {
+    /// Whether the HSM supports this scheme.
+    pub fn has(self, scheme: HsmScheme) -> bool {
+        match scheme {
+            HsmScheme::EcdsaP256 => self.p256,
+            HsmScheme::EcdsaSecp256k1 => self.secp256k1,
+            HsmScheme::Ed25519 => self.ed25519,
+            HsmScheme::Rsa3072 => self.rsa,
+        }
+    }
+
+    /// The names of the supported schemes.
+    pub fn names(self) -> Vec<&'static str> {
+        use HsmScheme::{EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072};
+        let all = [EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072];
+        all.into_iter().filter(|scheme| self.has(*scheme)).map(HsmScheme::as_str).collect()
     }
 }
 

@@ -8,7 +8,8 @@ mod partner;
 mod supervisor;
 mod vault;
 
-use crate::config::{Config, Mode, Role, config_error};
+use crate::config::{Config, Mode, Role};
+use crate::fault::config_error;
 use crate::health::Operation;
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::pin::PinSource;

@@ -3,54 +3,27 @@
 use crate::fault::{Class, Fault};
 use crate::keys::signing_keys;
 use crate::module::Pkcs11Token;
+use crate::profile::Schemes;
 use crate::templates::Templates;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use tally_domain::HsmScheme;
 
-/// The signature schemes that an HSM supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Schemes {
-    p256: bool,
-    secp256k1: bool,
-    ed25519: bool,
-    rsa: bool,
-}
-
-impl Schemes {
-    /// Probes the schemes that the HSM supports.
-    pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Self, Fault> {
-        // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
-        let list = token.module.context.get_mechanism_list(token.slot())?;
-        let ecdsa = list.contains(&MechanismType::ECDSA);
-        let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
-        let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
-        let offers = |scheme| match try_scheme(scheme) {
-            // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
-            // because it has just generated a pair on another curve.
-            Err(fault) if p256 && fault.class == Class::Unknown => Ok(false),
-            outcome => is_supported(outcome),
-        };
-        let secp256k1 = ecdsa && offers(HsmScheme::EcdsaSecp256k1)?;
-        Ok(Self { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &list)? })
-    }
-
-    /// Whether the HSM supports this scheme.
-    pub fn has(self, scheme: HsmScheme) -> bool {
-        match scheme {
-            HsmScheme::EcdsaP256 => self.p256,
-            HsmScheme::EcdsaSecp256k1 => self.secp256k1,
-            HsmScheme::Ed25519 => self.ed25519,
-            HsmScheme::Rsa3072 => self.rsa,
-        }
-    }
-
-    /// The names of the supported schemes.
-    pub fn names(self) -> Vec<&'static str> {
-        use HsmScheme::{EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072};
-        let all = [EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072];
-        all.into_iter().filter(|scheme| self.has(*scheme)).map(HsmScheme::as_str).collect()
-    }
+/// Probes the schemes that the HSM supports.
+pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Schemes, Fault> {
+    // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
+    let list = token.module.context.get_mechanism_list(token.slot())?;
+    let ecdsa = list.contains(&MechanismType::ECDSA);
+    let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
+    let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
+    let offers = |scheme| match try_scheme(scheme) {
+        // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
+        // because it has just generated a pair on another curve.
+        Err(fault) if p256 && fault.class == Class::Unknown => Ok(false),
+        outcome => is_supported(outcome),
+    };
+    let secp256k1 = ecdsa && offers(HsmScheme::EcdsaSecp256k1)?;
+    Ok(Schemes { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &list)? })
 }
 
 /// Whether the HSM supports RSA keys, according to its mechanism information. Generating a trial pair would take a

@@ -1,11 +1,11 @@
 //! Known-answer tests of an HSM's AES-GCM and AES-KW, run before the HSM is used. The test keys are published values,
 //! held as session objects. An HSM that computes a different result is rejected.
 
-use crate::config::config_error;
-use crate::fault::{Class, Fault};
+use crate::fault::{Class, Fault, config_error};
+use crate::gcm::{decrypt, encrypt};
 use crate::iv::IV_BYTES;
 use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
-use crate::worker_session::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES, decrypt, encrypt};
+use crate::worker_session::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;

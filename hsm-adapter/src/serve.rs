@@ -3,8 +3,9 @@
 mod tasks;
 mod vault;
 
-use crate::config::{Config, config_error};
+use crate::config::Config;
 use crate::deadline::OpDeadline;
+use crate::fault::config_error;
 use crate::hsm::{Pkcs11Hsm, provision};
 use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
 use crate::wire::{

@@ -1,6 +1,6 @@
 //! Recognizes modules that record the calls passing through them, the PIN included (S-4.5).
 
-use crate::config::config_error;
+use crate::fault::config_error;
 use std::path::Path;
 use tally_domain::ports::hsm::HsmError;
 

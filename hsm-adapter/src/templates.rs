@@ -3,12 +3,8 @@
 //! Only a profile can omit an attribute. Probe results are reported to the operator and never applied automatically,
 //! because a transient fault must not weaken a key that lives for years.
 
-use crate::fault::{Class, Fault};
-use crate::keys::signing_keys;
 use cryptoki::object::Attribute;
-use cryptoki::session::Session;
 use serde::{Deserialize, Serialize};
-use tally_domain::HsmScheme;
 
 /// The optional attributes that an HSM accepts in templates. Attributes that keep a key inside the HSM are not listed,
 /// because every HSM must accept them.
@@ -33,7 +29,8 @@ impl Templates {
     /// All that PKCS#11 defines.
     pub const STANDARD: Self = Self { public_objects: true, sign_recover: true, allowed_mechanisms: true };
 
-    const MINIMAL: Self = Self { public_objects: false, sign_recover: false, allowed_mechanisms: false };
+    /// None of the optional attributes.
+    pub(crate) const MINIMAL: Self = Self { public_objects: false, sign_recover: false, allowed_mechanisms: false };
 
     /// Adapts a template to this HSM, preserving the order of attributes.
     pub fn adapt(self, template: impl IntoIterator<Item = Attribute>) -> Vec<Attribute> {
@@ -44,27 +41,6 @@ impl Templates {
             other => Some(other),
         });
         adapted.collect()
-    }
-
-    /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
-    pub(crate) fn probe(session: &Session) -> Result<Option<Self>, Fault> {
-        for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
-            let accepts = |templates| match signing_keys::try_pair(session, scheme, templates, |_| Ok(())) {
-                Err(fault) if fault.class == Class::Refused => Ok(false),
-                outcome => outcome.map(|()| true),
-            };
-            if accepts(Self::STANDARD)? {
-                return Ok(Some(Self::STANDARD));
-            }
-            if accepts(Self::MINIMAL)? {
-                return Ok(Some(Self {
-                    public_objects: accepts(Self { public_objects: true, ..Self::MINIMAL })?,
-                    sign_recover: accepts(Self { sign_recover: true, ..Self::MINIMAL })?,
-                    allowed_mechanisms: accepts(Self { allowed_mechanisms: true, ..Self::MINIMAL })?,
-                }));
-            }
-        }
-        Ok(None)
     }
 
     /// The refused attributes, by their names in the standard.

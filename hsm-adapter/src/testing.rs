@@ -2,7 +2,8 @@
 
 pub mod frames;
 
-use crate::config::{Config, Mode, Role, config_error};
+use crate::config::{Config, Mode, Role};
+use crate::fault::config_error;
 use crate::pin::read_pin_file;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -3,7 +3,7 @@
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
-use crate::keys::Key;
+use crate::keys::{Key, signing_keys};
 use crate::templates::Templates;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
@@ -36,7 +36,7 @@ pub fn mismatched_attributes(
 }
 
 pub fn templates(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    Ok(vec![match target.call("C_GenerateKeyPair", Templates::probe)? {
+    Ok(vec![match target.call("C_GenerateKeyPair", signing_keys::probe_templates)? {
         None => new_finding(Verdict::Refused, "the HSM cannot generate a P-256 or Ed25519 key pair with any template")
             .with_advice("a node needs one: look for a setting or policy of the HSM that forbids it"),
         Some(Templates::STANDARD) => new_finding(Verdict::Ok, "the HSM accepts every attribute that a node uses"),

@@ -1,15 +1,13 @@
 //! Runs the examination in a child process, which reports each module call before making it. If the child crashes or
 //! hangs, a new one continues with the next check.
 
-use super::capability;
 use super::target::Target;
-use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, stored};
+use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, capability, stored};
 use crate::config::{Config, Mode, Role};
 use crate::deadline::OpDeadline;
 use crate::fault::Fault;
 use crate::hsm::CONNECT_TIMEOUT;
-use crate::module::Module;
-use crate::module::Pkcs11Token;
+use crate::module::{Module, Pkcs11Token};
 use crate::pin::read_pin_file;
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};

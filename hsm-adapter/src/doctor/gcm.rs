@@ -3,10 +3,11 @@
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::{Class, Fault};
+use crate::gcm::{encrypt, split_iv};
 use crate::probe;
 use crate::profile::GcmIv;
 use crate::selftest;
-use crate::worker_session::seal::{IN_HSM_MAX_BYTES, encrypt, split_iv};
+use crate::worker_session::seal::IN_HSM_MAX_BYTES;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;

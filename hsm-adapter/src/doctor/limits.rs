@@ -5,9 +5,9 @@ use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::config::WORKERS_MAX;
 use crate::fault::Fault;
+use crate::gcm::encrypt;
 use crate::keys::signing_keys;
 use crate::probe;
-use crate::worker_session::seal::encrypt;
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::HsmScheme;
 

@@ -2,6 +2,7 @@
 
 use super::examine::Event;
 use crate::fault::Fault;
+use crate::keys::signing_keys;
 use crate::templates::Templates;
 use cryptoki::context::Pkcs11;
 use cryptoki::error::Error;
@@ -72,7 +73,7 @@ impl<'a> Target<'a> {
     /// Probes which attributes the HSM accepts. If the probe fails, all are used, and the check `templates` reports
     /// why.
     pub fn templates(&self) -> Templates {
-        self.call("C_GenerateKeyPair", Templates::probe).ok().flatten().unwrap_or_default()
+        self.call("C_GenerateKeyPair", signing_keys::probe_templates).ok().flatten().unwrap_or_default()
     }
 
     /// Notes a capability.

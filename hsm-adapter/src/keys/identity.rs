@@ -1,10 +1,8 @@
 //! A node's identity key. It is Ed25519, or ECDSA on P-256 if the HSM lacks Ed25519, as in the FIPS modes of Thales
 //! Luna 7 and AWS CloudHSM. Callers hold the module's lock for changing objects, except when signing.
 
-use crate::config::config_error;
-use crate::fault::{Class, Fault};
-use crate::keys::signing_keys;
-use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key};
+use crate::fault::{Class, Fault, config_error};
+use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key, signing_keys};
 use crate::profile::EcPoint;
 use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
@@ -22,7 +20,7 @@ pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmSchem
         outcome => return outcome.map(|()| HsmScheme::Ed25519),
     }
     match signing_keys::try_signing(session, HsmScheme::EcdsaP256, templates) {
-        Err(fault) if fault.class == Class::Refused => Err(match Templates::probe(session)? {
+        Err(fault) if fault.class == Class::Refused => Err(match signing_keys::probe_templates(session)? {
             Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
             _ => fault,
         }),

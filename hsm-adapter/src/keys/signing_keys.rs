@@ -1,8 +1,7 @@
 //! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers hold
 //! the module's lock for changing objects.
 
-use crate::config::config_error;
-use crate::fault::Fault;
+use crate::fault::{Class, Fault, config_error};
 use crate::keys::Key;
 use crate::templates::Templates;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
@@ -196,4 +195,25 @@ pub fn raw_point(point: &[u8]) -> Vec<u8> {
         point.strip_prefix(h).filter(|rest| rest.len() == usize::from(h[1]))
     });
     stripped.unwrap_or(point).to_vec()
+}
+
+/// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
+pub fn probe_templates(session: &Session) -> Result<Option<Templates>, Fault> {
+    for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
+        let accepts = |templates| match try_pair(session, scheme, templates, |_| Ok(())) {
+            Err(fault) if fault.class == Class::Refused => Ok(false),
+            outcome => outcome.map(|()| true),
+        };
+        if accepts(Templates::STANDARD)? {
+            return Ok(Some(Templates::STANDARD));
+        }
+        if accepts(Templates::MINIMAL)? {
+            return Ok(Some(Templates {
+                public_objects: accepts(Templates { public_objects: true, ..Templates::MINIMAL })?,
+                sign_recover: accepts(Templates { sign_recover: true, ..Templates::MINIMAL })?,
+                allowed_mechanisms: accepts(Templates { allowed_mechanisms: true, ..Templates::MINIMAL })?,
+            }));
+        }
+    }
+    Ok(None)
 }

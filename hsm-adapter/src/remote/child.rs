@@ -1,7 +1,7 @@
 //! Locates, starts and stops the `hsmd` process.
 
-use crate::config::config_error;
 use crate::environment;
+use crate::fault::config_error;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;

@@ -2,13 +2,11 @@
 //! temporary AES key, the carrier. It then stores the result of unwrapping that same backup. This proves that the
 //! backup works, and the stored key is not extractable.
 
-use super::WorkerSession;
-use super::seal;
 use super::transfer::{RSA_EXPONENT, oaep};
-use crate::config::{Role, config_error};
-use crate::fault::{Class, Fault};
-use crate::keys::signing_keys;
-use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
+use super::{WorkerSession, seal};
+use crate::config::Role;
+use crate::fault::{Class, Fault, config_error};
+use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
 use crate::raw_mechanism::without_parameters;
 use cryptoki::mechanism::Mechanism;

@@ -1,9 +1,8 @@
 //! Creates KEKs, imports those of the primary HSM, and wraps data under them.
 
-use super::seal;
-use super::{Attempt, WorkerSession};
-use crate::config::{Role, config_error};
-use crate::fault::{Class, Fault};
+use super::{Attempt, WorkerSession, seal};
+use crate::config::Role;
+use crate::fault::{Class, Fault, config_error};
 use crate::keys::Key;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;

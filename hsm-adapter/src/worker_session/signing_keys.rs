@@ -2,8 +2,7 @@
 
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
-use crate::keys::Key;
-use crate::keys::signing_keys;
+use crate::keys::{Key, signing_keys};
 use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 

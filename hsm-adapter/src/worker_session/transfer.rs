@@ -2,9 +2,9 @@
 //! process in plaintext. Each is generated in an HSM and exported wrapped (AES-KW, RFC 3394).
 
 use super::WorkerSession;
-use super::seal;
-use crate::config::{Role, config_error};
-use crate::fault::{Class, Fault};
+use crate::config::Role;
+use crate::fault::{Class, Fault, config_error};
+use crate::gcm;
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::{GcmIv, UnwrapValueLen};
@@ -125,7 +125,7 @@ impl WorkerSession {
         let _changing = self.lock_exclusive()?;
         let (session, key) = (self.session()?, self.generate_wrappable_key(&[Attribute::Encrypt(true)])?);
         let mut iv = [0; IV_BYTES];
-        let sealed = seal::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF, PROOF);
+        let sealed = gcm::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF, PROOF);
         let wrapped = self.wrap_under_transfer_key(key);
         session.destroy_object(key)?;
         Ok(Proof { wrapped: wrapped?, iv, sealed: sealed? })
@@ -141,7 +141,7 @@ impl WorkerSession {
         }
         let _changing = self.lock_exclusive()?;
         let opened = self.unwrap_into_session(&proof.wrapped).and_then(|key| {
-            let opened = seal::decrypt(self.session()?, key, proof.iv, PROOF, &proof.sealed);
+            let opened = gcm::decrypt(self.session()?, key, proof.iv, PROOF, &proof.sealed);
             self.session()?.destroy_object(key)?;
             opened
         });

@@ -1,10 +1,10 @@
 //! Keys of token domains. Each session unwraps its own non-extractable copies of the data keys of strict domains. It
 //! caches them until all data keys are discarded or the session ends.
 
-use super::seal;
 use super::{Attempt, WorkerSession};
-use crate::config::{Role, config_error};
-use crate::fault::{Class, Fault};
+use crate::config::Role;
+use crate::fault::{Class, Fault, config_error};
+use crate::gcm;
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES};
 use crate::profile::{GcmIv, UnwrapValueLen};
@@ -256,8 +256,8 @@ impl WorkerSession {
         plaintext: &[u8],
     ) -> Result<RowCiphertext, Fault> {
         let mut iv = if self.gcm_iv() == GcmIv::Caller { self.fresh_iv(session)? } else { [0; IV_BYTES] };
-        let ciphertext = seal::encrypt(session, handle, self.gcm_iv(), &mut iv, aad, plaintext)?;
-        match seal::decrypt(session, handle, iv, aad, &ciphertext) {
+        let ciphertext = gcm::encrypt(session, handle, self.gcm_iv(), &mut iv, aad, plaintext)?;
+        match gcm::decrypt(session, handle, iv, aad, &ciphertext) {
             Ok(round_trip) if round_trip.expose() == plaintext => Ok(RowCiphertext { iv, ciphertext }),
             Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
             Err(e) if matches!(e.class, Class::Input | Class::DataOrDevice) => {
@@ -268,7 +268,7 @@ impl WorkerSession {
     }
 
     fn open_row(&self, session: &Session, handle: ObjectHandle, row: &SealedRow) -> Result<Option<SecretBytes>, Fault> {
-        let open = || seal::decrypt(session, handle, row.seal.iv, &row.aad, &row.seal.ciphertext);
+        let open = || gcm::decrypt(session, handle, row.seal.iv, &row.aad, &row.seal.ciphertext);
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),
             Err(e) if e.class == Class::Input => Ok(None),

@@ -2,7 +2,7 @@
 
 use super::super::RemoteConfig;
 use super::super::link::Link;
-use crate::pair::unreachable_status;
+use crate::health::unreachable_status;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, PinState};
