@@ -105,9 +105,9 @@ impl RemoteHsm {
 }
 
 impl RemoteConfig {
-    fn hello(&self, opening: ProcessTask) -> Hello {
+    fn hello(&self, task: ProcessTask) -> Hello {
         let version = env!("CARGO_PKG_VERSION").into();
-        Hello { version, opening, log_level: self.log_level.clone(), log_json: self.log_json }
+        Hello { version, task, log_level: self.log_level.clone(), log_json: self.log_json }
     }
 
     fn settings(&self, role: Role) -> HsmSettings {
@@ -145,7 +145,7 @@ impl Hsm for RemoteHsm {
     }
 
     fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.call(Operation::Open, &Request::Open { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
+        self.call(Operation::Open, &Request::Unseal { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
@@ -173,17 +173,17 @@ impl Hsm for RemoteHsm {
         self.call(Operation::ImportKek, &Request::ReplicateKek { id: id.0, transfer: Bytes(&transfer) })
     }
 
-    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
+    fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>> {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        self.call(Operation::CreateDataKey, &Request::GenerateDataKey { bytes, under: (&under).into() })
+        self.call(Operation::CreateDataKey, &Request::GenerateDataKey { bytes, params: (&params).into() })
     }
 
-    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.call(Operation::Wrap, &Request::Wrap { under: (&under).into(), plaintext: Bytes(plaintext.expose()) })
+    fn wrap(&self, params: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.call(Operation::Wrap, &Request::Wrap { params: (&params).into(), plaintext: Bytes(plaintext.expose()) })
     }
 
-    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.call(Operation::Unwrap, &Request::Unwrap { under: (&under).into(), sealed: Bytes(&sealed) })
+    fn unwrap(&self, params: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.call(Operation::Unwrap, &Request::Unwrap { params: (&params).into(), sealed: Bytes(&sealed) })
     }
 
     fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {

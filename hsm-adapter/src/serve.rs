@@ -1,7 +1,6 @@
 //! The main loop of `hsmd`. It serves one [`Pkcs11Hsm`] to one node until the node disconnects.
 
 mod tasks;
-mod vault;
 
 use crate::config::Config;
 use crate::deadline::OpDeadline;
@@ -9,17 +8,18 @@ use crate::fault::config_error;
 use crate::hsm::{Pkcs11Hsm, provision};
 use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
 use crate::wire::{
-    self, Bytes, Frame, Hello, HsmSettings, Malformed, PairingRequest, ProcessTask, Pulse, Request, Response,
-    WireError, WireResult,
+    self, Bytes, Frame, Hello, HsmSettings, Liveness, Malformed, ProcessTask, Request, Response, WireError, WireResult,
 };
 use serde::Serialize;
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tally_domain::HsmScheme;
 use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, ObjectId, SealingKeyId};
-use tally_domain::{HsmScheme, SecretBytes};
+use tally_domain::ports::hsm::{
+    BackupHsm, Hsm, HsmError, IndexKeyId, KekId, ObjectId, PlainRow, SealedRow, SealingKeyId, VaultHsm,
+};
 use tasks::Tasks;
 
 /// Serves requests from `socket`. When the other end disconnects, logs out of the HSM and returns.
@@ -37,7 +37,7 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
         out.send::<()>(id, &Err(config_error(why)));
         return Ok(());
     }
-    match check_version(&hello.version).map(|()| hello.opening) {
+    match check_version(&hello.version).map(|()| hello.task) {
         Err(refused) => out.send::<()>(id, &Err(refused)),
         Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(Pkcs11Hsm::connect) {
             Err(refused) => out.send::<()>(id, &Err(refused)),
@@ -101,12 +101,15 @@ fn load_config(settings: HsmSettings) -> Result<Config, HsmError> {
 fn serve_pairing(incoming: &mut UnixStream, mut partner: LocalPartner, out: &ResponseWriter) -> std::io::Result<()> {
     while let Some((id, frame)) = wire::read(incoming)? {
         match wire::body(&frame).map_err(malformed)? {
-            PairingRequest::Transport => out.send(id, &partner.generate_transport_key()),
-            PairingRequest::Bear { one, other } => out.send(id, &partner.generate_transfer_key([one.0, other.0])),
-            PairingRequest::Take { wrapped } => out.send(id, &partner.import_transfer_key(wrapped.0)),
-            PairingRequest::Forget => out.send(id, &partner.destroy_transfer_key()),
-            PairingRequest::Prove => out.send(id, &partner.create_proof()),
-            PairingRequest::MustOpen(proof) => out.send(id, &partner.verify_proof(&proof.into())),
+            Request::GenerateTransportKey => out.send(id, &partner.generate_transport_key()),
+            Request::GenerateTransferKey { moduli } => {
+                out.send(id, &partner.generate_transfer_key(moduli.map(|modulus| modulus.0)))
+            }
+            Request::ImportTransferKey { wrapped } => out.send(id, &partner.import_transfer_key(wrapped.0)),
+            Request::DestroyTransferKey => out.send(id, &partner.destroy_transfer_key()),
+            Request::CreateProof => out.send(id, &partner.create_proof()),
+            Request::VerifyProof(proof) => out.send(id, &partner.verify_proof(&proof)),
+            _ => return Err(malformed(Malformed)),
         }
     }
     Ok(())
@@ -117,82 +120,91 @@ fn serve_requests(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<Response
     let tasks = Tasks::start()?;
     while let Some((id, frame)) = wire::read(incoming)? {
         let request = wire::body(&frame).map_err(malformed)?;
-        match request {
-            Request::Pulse => {
-                let (hung, workers) = hsm.hung();
-                out.send(id, &Ok(Pulse { hung: u32::try_from(hung).unwrap_or(u32::MAX), stuck: hung >= workers }));
-            }
-            request => tasks.spawn(dispatch(hsm, id, request, Arc::clone(out)).map_err(malformed)?),
-        }
+        tasks.spawn(dispatch(hsm, request, Reply { id, out: Arc::clone(out) }).map_err(malformed)?);
     }
     Ok(())
 }
 
-/// Begins an operation; the future sends its answer.
-fn dispatch(hsm: &dyn Hsm, id: u64, request: Request<'_>, out: Arc<ResponseWriter>) -> Result<Pending<()>, Malformed> {
-    let bytes = |bytes: Bytes<'_>| bytes.0.to_vec();
-    let secret = |bytes: Bytes<'_>| SecretBytes::new(bytes.0.to_vec());
-    let parse_scheme = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
-    let (sealing, object) = (SealingKeyId, ObjectId);
+/// Begins an operation. The returned future sends its response.
+fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pending<()>, Malformed> {
+    let parse = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
     Ok(match request {
-        Request::SignIdentity { message } => respond_when_ready(hsm.sign_identity(bytes(message)), id, out),
-        Request::CreateSealingKey { id: key } => respond_when_ready(hsm.create_sealing_key(sealing(key)), id, out),
-        Request::Seal { id: key, aad, plaintext } => {
-            respond_when_ready(hsm.seal(sealing(key), bytes(aad), secret(plaintext)), id, out)
+        Request::SignIdentity { message } => reply.with(hsm.sign_identity(message.to_vec())),
+        Request::CreateSealingKey { id } => reply.with(hsm.create_sealing_key(SealingKeyId(id))),
+        Request::Seal { id, aad, plaintext } => {
+            reply.with(hsm.seal(SealingKeyId(id), aad.to_vec(), plaintext.to_secret()))
         }
-        Request::Open { id: key, aad, sealed } => {
-            respond_when_ready(hsm.unseal(sealing(key), bytes(aad), bytes(sealed)), id, out)
+        Request::Unseal { id, aad, sealed } => reply.with(hsm.unseal(SealingKeyId(id), aad.to_vec(), sealed.to_vec())),
+        Request::DestroySealingKey { id } => reply.with(hsm.destroy_sealing_key(SealingKeyId(id))),
+        Request::CreateSigningKey { id, scheme } => reply.with(hsm.create_signing_key(ObjectId(id), parse(scheme)?)),
+        Request::Sign { id, scheme, to_sign } => reply.with(hsm.sign(ObjectId(id), parse(scheme)?, to_sign.to_vec())),
+        Request::DestroySigningKey { id, scheme } => reply.with(hsm.destroy_signing_key(ObjectId(id), parse(scheme)?)),
+        Request::CreateKek { id } => reply.with(hsm.create_kek(KekId(id))),
+        Request::ReplicateKek { id, transfer } => reply.with(hsm.replicate_kek(KekId(id), transfer.to_vec())),
+        Request::GenerateDataKey { bytes, params } => {
+            reply.with(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), params.into()))
         }
-        Request::DestroySealingKey { id: key } => respond_when_ready(hsm.destroy_sealing_key(sealing(key)), id, out),
-        Request::CreateSigningKey { id: key, scheme } => {
-            respond_when_ready(hsm.create_signing_key(object(key), parse_scheme(scheme)?), id, out)
+        Request::Wrap { params, plaintext } => reply.with(hsm.wrap(params.into(), plaintext.to_secret())),
+        Request::Unwrap { params, sealed } => reply.with(hsm.unwrap(params.into(), sealed.to_vec())),
+        Request::Rewrap { from, sealed, to } => reply.with(hsm.rewrap(from.into(), sealed.to_vec(), to.into())),
+        Request::DestroyKek { id } => reply.with(hsm.destroy_kek(KekId(id))),
+        Request::CreateVaultKey(key) => reply.with(hsm.create_vault_key(key.into())),
+        Request::ReplicateVaultKey { key, transfer } => {
+            reply.with(hsm.replicate_vault_key(key.into(), transfer.to_vec()))
         }
-        Request::DestroySigningKey { id: key, scheme } => {
-            respond_when_ready(hsm.destroy_signing_key(object(key), parse_scheme(scheme)?), id, out)
+        Request::DestroyVaultKey(key) => reply.with(hsm.destroy_vault_key(key.into())),
+        Request::Fingerprints { key, inputs } => {
+            reply.with(hsm.fingerprints(IndexKeyId(key), inputs.into_iter().map(Bytes::to_secret).collect()))
         }
-        Request::Sign { id: key, scheme, to_sign } => {
-            respond_when_ready(hsm.sign(object(key), parse_scheme(scheme)?, bytes(to_sign)), id, out)
-        }
-        Request::CreateKek { id: key } => respond_when_ready(hsm.create_kek(KekId(key)), id, out),
-        Request::ReplicateKek { id: key, transfer } => {
-            respond_when_ready(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out)
-        }
-        Request::GenerateDataKey { bytes, under } => respond_when_ready(
-            hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), under.into()),
-            id,
-            out,
-        ),
-        Request::Wrap { under, plaintext } => respond_when_ready(hsm.wrap(under.into(), secret(plaintext)), id, out),
-        Request::Unwrap { under, sealed } => respond_when_ready(hsm.unwrap(under.into(), bytes(sealed)), id, out),
-        Request::Rewrap { from, sealed, to } => {
-            respond_when_ready(hsm.rewrap(from.into(), bytes(sealed), to.into()), id, out)
-        }
-        Request::DestroyKek { id: key } => respond_when_ready(hsm.destroy_kek(KekId(key)), id, out),
+        Request::CreateStrictKey { kek } => reply.with(hsm.create_strict_key(KekId(kek))),
+        Request::RewrapStrictKey { key, to } => reply.with(hsm.rewrap_strict_key(key.into(), KekId(to))),
+        Request::EvictStrictKeys => reply.with(hsm.evict_strict_keys()),
         Request::CreateRecoverable { key, modulus } => {
-            respond_when_ready(hsm.create_recoverable(key.try_into()?, bytes(modulus)), id, out)
+            reply.with(hsm.create_recoverable(key.try_into()?, modulus.to_vec()))
         }
         Request::RestoreKey { key, carrier, wrapped } => {
-            respond_when_ready(hsm.restore_key(key.try_into()?, secret(carrier), bytes(wrapped)), id, out)
+            reply.with(hsm.restore_key(key.try_into()?, carrier.to_secret(), wrapped.to_vec()))
         }
-        Request::Vault(request) => vault::dispatch(hsm, id, request, out),
+        Request::SealRows { key, rows } => {
+            let rows = rows.into_iter().map(|(aad, row)| PlainRow { aad: aad.to_vec(), plaintext: row.to_secret() });
+            reply.with(hsm.seal_rows(key.into(), rows.collect()))
+        }
+        Request::UnsealRows { key, rows } => {
+            let rows = rows.into_iter().map(|(aad, seal)| SealedRow { aad: aad.to_vec(), seal: seal.into() });
+            reply.with(hsm.unseal_rows(key.into(), rows.collect()))
+        }
         Request::Status => {
             let status = hsm.status();
-            respond_when_ready(Box::pin(async move { Ok(status.await) }), id, out)
+            reply.with(async move { Ok(status.await) })
         }
-        // `answer_all` handles liveness probes itself, without the HSM.
-        Request::Pulse => return Err(Malformed),
+        Request::Liveness => {
+            let (hung, workers) = hsm.hung();
+            let liveness = Liveness { hung: u32::try_from(hung).unwrap_or(u32::MAX), stuck: hung >= workers };
+            reply.with(std::future::ready(Ok(liveness)))
+        }
+        // A serving process must never replace or destroy the transfer key.
+        Request::GenerateTransportKey
+        | Request::GenerateTransferKey { .. }
+        | Request::ImportTransferKey { .. }
+        | Request::DestroyTransferKey
+        | Request::CreateProof
+        | Request::VerifyProof(_) => return Err(Malformed),
     })
 }
 
-fn respond_when_ready<T: WireResult>(
-    outcome: Pending<Result<T, HsmError>>,
+/// The destination of one request's response.
+struct Reply {
     id: u64,
     out: Arc<ResponseWriter>,
-) -> Pending<()> {
-    Box::pin(async move { out.send(id, &outcome.await) })
 }
 
-/// The socket that takes answers to the node.
+impl Reply {
+    fn with<T: WireResult>(self, outcome: impl Future<Output = Result<T, HsmError>> + Send + 'static) -> Pending<()> {
+        Box::pin(async move { self.out.send(self.id, &outcome.await) })
+    }
+}
+
+/// The socket that carries responses to the node.
 struct ResponseWriter(Mutex<UnixStream>);
 
 impl ResponseWriter {

@@ -3,23 +3,24 @@
 //!
 //! A frame is `length (4, little endian) || id (8, little endian) || body`, where the length covers the ID and the
 //! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
+//!
+//! Frames are never stored, and `hsmd` serves only a node of its own version. Only [`Hello`] and the error that reports
+//! a version mismatch must keep their encoding between releases.
 
-mod backup;
 mod error;
-mod pairing;
 mod request;
 mod response;
 mod status;
-mod vault;
+mod values;
 
 pub use error::WireError;
-pub use pairing::PairingRequest;
 pub use request::{Hello, HsmSettings, ProcessTask, Request};
-pub use response::{Pulse, Response, WireResult, outcome};
-pub use vault::{VaultRequest, WireRowSeal};
+pub use response::{Liveness, Response, WireResult, outcome};
+pub use values::WireRowCiphertext;
 
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
+use tally_domain::SecretBytes;
 use zeroize::Zeroizing;
 
 /// Maximum frame size: twice the largest message that a client may submit for signing (1 MiB, including Bitcoin's
@@ -40,6 +41,18 @@ pub struct Malformed;
 /// Bytes inside of a message. Borrowed, so that a secret is in the frame and nowhere else.
 #[derive(Clone, Copy)]
 pub struct Bytes<'a>(pub &'a [u8]);
+
+impl Bytes<'_> {
+    /// Copies bytes that are not secret out of the frame.
+    pub fn to_vec(self) -> Vec<u8> {
+        self.0.to_vec()
+    }
+
+    /// Copies a secret out of the frame, into memory that is wiped on drop.
+    pub fn to_secret(self) -> SecretBytes {
+        SecretBytes::new(self.0.to_vec())
+    }
+}
 
 impl Serialize for Bytes<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -6,7 +6,7 @@ use super::supervisor::{await_response, stop_and_explain};
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;
 use crate::pairing::{PAIRING, PAIRING_TIMEOUT, Partner, PartnerInfo, compare, pair_up};
-use crate::wire::{Bytes, PairingRequest, ProcessTask, WireResult};
+use crate::wire::{Bytes, ProcessTask, Request, WireResult};
 use crate::worker_session::Proof;
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
@@ -53,7 +53,7 @@ impl RemotePartner {
         }
     }
 
-    fn call<T: WireResult>(&self, request: &PairingRequest<'_>) -> Result<T, HsmError> {
+    fn call<T: WireResult>(&self, request: &Request<'_>) -> Result<T, HsmError> {
         await_response(&self.link, self.link.call(PAIRING, PAIRING_TIMEOUT + GRACE, request), || false)
     }
 
@@ -66,27 +66,26 @@ impl RemotePartner {
 
 impl Partner for RemotePartner {
     fn generate_transport_key(&mut self) -> Result<Vec<u8>, HsmError> {
-        self.call(&PairingRequest::Transport)
+        self.call(&Request::GenerateTransportKey)
     }
 
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError> {
-        let [one, other] = moduli.map(Bytes);
-        self.call(&PairingRequest::Bear { one, other })
+        self.call(&Request::GenerateTransferKey { moduli: moduli.map(Bytes) })
     }
 
     fn import_transfer_key(&mut self, wrapped: &[u8]) -> Result<(), HsmError> {
-        self.call(&PairingRequest::Take { wrapped: Bytes(wrapped) })
+        self.call(&Request::ImportTransferKey { wrapped: Bytes(wrapped) })
     }
 
     fn destroy_transfer_key(&mut self) -> Result<(), HsmError> {
-        self.call(&PairingRequest::Forget)
+        self.call(&Request::DestroyTransferKey)
     }
 
     fn create_proof(&mut self) -> Result<Proof, HsmError> {
-        self.call(&PairingRequest::Prove)
+        self.call(&Request::CreateProof)
     }
 
     fn verify_proof(&mut self, proof: &Proof) -> Result<(), HsmError> {
-        self.call(&PairingRequest::MustOpen(proof.into()))
+        self.call(&Request::VerifyProof(proof.clone()))
     }
 }

@@ -7,7 +7,7 @@ use super::link::Link;
 use super::{GRACE, RemoteConfig};
 use crate::breaker::with_jitter;
 use crate::hsm::CONNECT_TIMEOUT;
-use crate::wire::{ProcessTask, Pulse, Request, WireResult};
+use crate::wire::{Liveness, ProcessTask, Request, WireResult};
 pub use process_state::ProcessState;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -64,10 +64,10 @@ enum StopReason {
 }
 
 /// Starts a process that does one thing and ends.
-pub fn run_once<T: WireResult>(config: &RemoteConfig, opening: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
+pub fn run_once<T: WireResult>(config: &RemoteConfig, task: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
     let (mut process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
-    let response = link.call("provisioning", timeout + GRACE, &config.hello(opening));
+    let response = link.call("provisioning", timeout + GRACE, &config.hello(task));
     match await_response(&link, response, || false) {
         Ok(done) => {
             link.shutdown_write();
@@ -188,7 +188,7 @@ fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, runnin
 
 /// Monitors a running process.
 fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
-    let mut probe: Option<Pending<Result<Pulse, HsmError>>> = None;
+    let mut probe: Option<Pending<Result<Liveness, HsmError>>> = None;
     let mut next = Instant::now() + LIVENESS_INTERVAL;
     let mut last_poll = Instant::now();
     loop {
@@ -206,12 +206,12 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
         }
         match probe.as_mut().map(poll_once) {
             None if Instant::now() >= next => {
-                probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Pulse))
+                probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Liveness))
             }
-            Some(Poll::Ready(Ok(Pulse { stuck: false, .. }))) => {
+            Some(Poll::Ready(Ok(Liveness { stuck: false, .. }))) => {
                 (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL);
             }
-            Some(Poll::Ready(Ok(Pulse { stuck: true, .. }))) => {
+            Some(Poll::Ready(Ok(Liveness { stuck: true, .. }))) => {
                 return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.

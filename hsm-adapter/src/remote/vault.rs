@@ -2,7 +2,7 @@
 
 use super::RemoteHsm;
 use crate::health::Operation;
-use crate::wire::{Bytes, Request, VaultRequest, WireRowSeal};
+use crate::wire::{Bytes, Request, WireRowCiphertext};
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
@@ -12,43 +12,43 @@ use tally_domain::token::Fingerprint;
 
 impl VaultHsm for RemoteHsm {
     fn create_vault_key(&self, key: VaultKey) -> Pending<Result<Option<Vec<u8>>, HsmError>> {
-        self.call(Operation::CreateVaultKey, &Request::Vault(VaultRequest::Create(key.into())))
+        self.call(Operation::CreateVaultKey, &Request::CreateVaultKey(key.into()))
     }
 
     fn replicate_vault_key(&self, key: VaultKey, transfer: Vec<u8>) -> Pending<Result<(), HsmError>> {
-        let request = VaultRequest::Replicate { key: key.into(), transfer: Bytes(&transfer) };
-        self.call(Operation::CreateVaultKey, &Request::Vault(request))
+        let request = Request::ReplicateVaultKey { key: key.into(), transfer: Bytes(&transfer) };
+        self.call(Operation::CreateVaultKey, &request)
     }
 
     fn destroy_vault_key(&self, key: VaultKey) -> Pending<Result<(), HsmError>> {
-        self.call(Operation::DestroyVaultKey, &Request::Vault(VaultRequest::Destroy(key.into())))
+        self.call(Operation::DestroyVaultKey, &Request::DestroyVaultKey(key.into()))
     }
 
     fn fingerprints(&self, key: IndexKeyId, inputs: Vec<SecretBytes>) -> Pending<Result<Vec<Fingerprint>, HsmError>> {
         let inputs = inputs.iter().map(|input| Bytes(input.expose())).collect();
-        self.call(Operation::Fingerprint, &Request::Vault(VaultRequest::Fingerprints { key: key.0, inputs }))
+        self.call(Operation::Fingerprint, &Request::Fingerprints { key: key.0, inputs })
     }
 
     fn create_strict_key(&self, kek: KekId) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.call(Operation::CreateDataKey, &Request::Vault(VaultRequest::CreateStrictKey { kek: kek.0 }))
+        self.call(Operation::CreateDataKey, &Request::CreateStrictKey { kek: kek.0 })
     }
 
     fn rewrap_strict_key(&self, key: StrictKey, to: KekId) -> Pending<Result<Vec<u8>, HsmError>> {
-        let request = VaultRequest::RewrapStrictKey { key: (&key).into(), to: to.0 };
-        self.call(Operation::Rewrap, &Request::Vault(request))
+        let request = Request::RewrapStrictKey { key: (&key).into(), to: to.0 };
+        self.call(Operation::Rewrap, &request)
     }
 
     fn seal_rows(&self, key: StrictKey, rows: Vec<PlainRow>) -> Pending<Result<Vec<RowCiphertext>, HsmError>> {
         let rows = rows.iter().map(|row| (Bytes(&row.aad), Bytes(row.plaintext.expose()))).collect();
-        self.call(Operation::SealRows, &Request::Vault(VaultRequest::SealRows { key: (&key).into(), rows }))
+        self.call(Operation::SealRows, &Request::SealRows { key: (&key).into(), rows })
     }
 
     fn unseal_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>> {
-        let rows = rows.iter().map(|row| (Bytes(&row.aad), WireRowSeal::from(&row.seal))).collect();
-        self.call(Operation::OpenRows, &Request::Vault(VaultRequest::OpenRows { key: (&key).into(), rows }))
+        let rows = rows.iter().map(|row| (Bytes(&row.aad), WireRowCiphertext::from(&row.seal))).collect();
+        self.call(Operation::OpenRows, &Request::UnsealRows { key: (&key).into(), rows })
     }
 
     fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {
-        self.call(Operation::DestroyVaultKey, &Request::Vault(VaultRequest::ForgetStrictKeys))
+        self.call(Operation::DestroyVaultKey, &Request::EvictStrictKeys)
     }
 }

@@ -20,7 +20,7 @@ fn hello(version: &str, pin: &str) -> Hello {
         mode: crate::config::Mode::Production,
         profile: None,
     };
-    Hello { version: version.into(), opening: ProcessTask::Serve(settings), log_level: "info".into(), log_json: false }
+    Hello { version: version.into(), task: ProcessTask::Serve(settings), log_level: "info".into(), log_json: false }
 }
 
 /// Sends a hello that must be rejected, checks that the connection closes, and returns the error message.

@@ -1,6 +1,6 @@
 //! Reads and writes the frames between a node and `hsmd`, for tests with malformed frames.
 
-use crate::wire::{self, Bytes, Hello, PairingRequest, Request, Response, VaultRequest, WireRowSeal};
+use crate::wire::{self, Bytes, Hello, Liveness, Request, Response, WireRowCiphertext};
 use serde::{Deserialize, Serialize};
 
 /// All frames at the beginning of `bytes`, and whether nothing follows them.
@@ -36,7 +36,6 @@ pub fn round_trip(kind: u8, body: &[u8]) -> Option<Vec<u8>> {
         0 => reencode::<Hello>(body),
         1 => reencode::<Request<'_>>(body),
         2 => reencode::<Response<'_>>(body),
-        3 => reencode::<PairingRequest<'_>>(body),
         _ => None,
     }
 }
@@ -47,29 +46,28 @@ fn reencode<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<Vec<u8
 
 /// Example bodies, each with its kind for [`round_trip`].
 pub fn examples() -> Vec<(u8, Vec<u8>)> {
-    let row_seal = WireRowSeal { iv: [1; 12], ciphertext: Bytes(b"sealed") };
+    let row_seal = WireRowCiphertext { iv: [1; 12], ciphertext: Bytes(b"sealed") };
     let requests = [
         Request::Seal { id: [1; 16], aad: Bytes(b"aad"), plaintext: Bytes(b"share") },
         Request::Sign { id: [2; 16], scheme: 1, to_sign: Bytes(&[3; 32]) },
         Request::ReplicateKek { id: [4; 16], transfer: Bytes(b"wrapped") },
-        Request::Vault(VaultRequest::Fingerprints { key: [5; 16], inputs: vec![Bytes(b"4111"), Bytes(b"")] }),
+        Request::Fingerprints { key: [5; 16], inputs: vec![Bytes(b"4111"), Bytes(b"")] },
         Request::Status,
+        Request::GenerateTransferKey { moduli: [Bytes(b"one"), Bytes(b"other")] },
     ];
     let responses = [
         Response::Done,
         Response::Bytes(Bytes(b"bytes")),
         Response::Identity("ed25519:00".into()),
         Response::DataKey { plaintext: Bytes(&[1; 32]), sealed: Bytes(b"sealed") },
-        Response::Two(Bytes(b"one"), Bytes(b"two")),
+        Response::WrappedTransferKeys([b"one".to_vec(), b"two".to_vec()]),
         Response::Fingerprints(vec![[6; 32]; 2]),
-        Response::Sealed(vec![row_seal]),
-        Response::Opened(vec![None, Some(Bytes(b"4111"))]),
-        Response::Pulse { hung: 1, stuck: false },
+        Response::SealedRows(vec![row_seal]),
+        Response::UnsealedRows(vec![None, Some(Bytes(b"4111"))]),
+        Response::Liveness(Liveness { hung: 1, stuck: false }),
     ];
     let bytes = |kind, body: Result<Vec<u8>, _>| body.ok().map(|body: Vec<u8>| (kind, body));
     let requests = requests.iter().filter_map(|request| bytes(1, postcard::to_stdvec(request)));
     let responses = responses.iter().filter_map(|response| bytes(2, postcard::to_stdvec(response)));
-    let pairing_request =
-        bytes(3, postcard::to_stdvec(&PairingRequest::Bear { one: Bytes(b"one"), other: Bytes(b"other") }));
-    requests.chain(responses).chain(pairing_request).collect()
+    requests.chain(responses).collect()
 }

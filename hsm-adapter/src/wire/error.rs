@@ -14,30 +14,30 @@ static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
 #[derive(Serialize, Deserialize)]
 pub enum WireError {
     Integrity,
-    KeyNotFound { what: String },
-    KeyExists { what: String },
-    Configuration { what: String },
+    KeyNotFound { detail: String },
+    KeyExists { detail: String },
+    Configuration { detail: String },
     PinRefused,
     Device { operation: String, code: String },
     Deadline { operation: String, started: bool },
-    Down { why: String },
+    Down { detail: String },
     Busy,
-    NotOffered { what: String },
+    Unsupported { detail: String },
 }
 
 impl From<&HsmError> for WireError {
     fn from(error: &HsmError) -> Self {
         match error.clone() {
             HsmError::Integrity => Self::Integrity,
-            HsmError::KeyNotFound { detail: what } => Self::KeyNotFound { what },
-            HsmError::KeyExists { detail: what } => Self::KeyExists { what },
-            HsmError::Configuration { detail: what } => Self::Configuration { what },
+            HsmError::KeyNotFound { detail } => Self::KeyNotFound { detail },
+            HsmError::KeyExists { detail } => Self::KeyExists { detail },
+            HsmError::Configuration { detail } => Self::Configuration { detail },
             HsmError::PinRefused => Self::PinRefused,
             HsmError::Device { operation, code } => Self::Device { operation: operation.into(), code },
             HsmError::Deadline { operation, started } => Self::Deadline { operation: operation.into(), started },
-            HsmError::Down { detail: why } => Self::Down { why },
+            HsmError::Down { detail } => Self::Down { detail },
             HsmError::Busy => Self::Busy,
-            HsmError::Unsupported { detail: what } => Self::NotOffered { what },
+            HsmError::Unsupported { detail } => Self::Unsupported { detail },
         }
     }
 }
@@ -46,17 +46,17 @@ impl From<WireError> for HsmError {
     fn from(error: WireError) -> Self {
         match error {
             WireError::Integrity => Self::Integrity,
-            WireError::KeyNotFound { what } => Self::KeyNotFound { detail: what },
-            WireError::KeyExists { what } => Self::KeyExists { detail: what },
-            WireError::Configuration { what } => Self::Configuration { detail: what },
+            WireError::KeyNotFound { detail } => Self::KeyNotFound { detail },
+            WireError::KeyExists { detail } => Self::KeyExists { detail },
+            WireError::Configuration { detail } => Self::Configuration { detail },
             WireError::PinRefused => Self::PinRefused,
             WireError::Device { operation, code } => Self::Device { operation: intern_name(&operation), code },
             WireError::Deadline { operation, started } => {
                 Self::Deadline { operation: intern_name(&operation), started }
             }
-            WireError::Down { why } => Self::Down { detail: why },
+            WireError::Down { detail } => Self::Down { detail },
             WireError::Busy => Self::Busy,
-            WireError::NotOffered { what } => Self::Unsupported { detail: what },
+            WireError::Unsupported { detail } => Self::Unsupported { detail },
         }
     }
 }

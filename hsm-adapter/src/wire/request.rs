@@ -1,13 +1,13 @@
 //! The requests of a node to the module's process: the port's operations, by name.
 
 use super::Bytes;
-use super::backup::WireHomeKey;
+use super::values::{WireHomeKey, WireRowCiphertext, WireSealParams, WireStrictKey, WireVaultKey};
 use crate::config::{Mode, Role};
 use crate::pin::PinSource;
 use crate::profile::Profile;
+use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use tally_domain::ports::hsm::SealParams;
 
 /// The first frame, which names the HSM and the task. It holds no secret, because `hsmd` reads the PIN itself.
 #[derive(Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub struct Hello {
     /// The version of the calling program. Both sides are built together.
     pub version: String,
     /// The task of the process.
-    pub opening: ProcessTask,
+    pub task: ProcessTask,
     /// A filter for the log.
     pub log_level: String,
     /// Whether the log is written as JSON.
@@ -29,7 +29,7 @@ pub enum ProcessTask {
     Serve(HsmSettings),
     /// Generate the identity key if there is none, return its public key, and exit.
     Provision(HsmSettings),
-    /// Generate the identity key if there is none, describe the HSM, and then serve [`super::Part`] requests.
+    /// Generate the identity key if there is none, describe the HSM, and then serve pairing requests.
     Pair(HsmSettings),
 }
 
@@ -58,101 +58,45 @@ pub struct HsmSettings {
     pub profile: Option<Profile>,
 }
 
-/// A request for one port operation. It borrows everything from the caller, so that no secret is copied.
+/// A request, named after the method that serves it. It borrows secrets from the caller, so that they are not copied.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub enum Request<'a> {
-    SignIdentity {
-        message: Bytes<'a>,
-    },
-    CreateSealingKey {
-        id: [u8; 16],
-    },
-    Seal {
-        id: [u8; 16],
-        aad: Bytes<'a>,
-        plaintext: Bytes<'a>,
-    },
-    Open {
-        id: [u8; 16],
-        aad: Bytes<'a>,
-        sealed: Bytes<'a>,
-    },
-    DestroySealingKey {
-        id: [u8; 16],
-    },
-    CreateSigningKey {
-        id: [u8; 16],
-        scheme: u32,
-    },
-    Sign {
-        id: [u8; 16],
-        scheme: u32,
-        to_sign: Bytes<'a>,
-    },
-    CreateKek {
-        id: [u8; 16],
-    },
-    ReplicateKek {
-        id: [u8; 16],
-        transfer: Bytes<'a>,
-    },
-    GenerateDataKey {
-        bytes: u64,
-        under: WireSeal<'a>,
-    },
-    Wrap {
-        under: WireSeal<'a>,
-        plaintext: Bytes<'a>,
-    },
-    Unwrap {
-        under: WireSeal<'a>,
-        sealed: Bytes<'a>,
-    },
-    Rewrap {
-        from: WireSeal<'a>,
-        sealed: Bytes<'a>,
-        to: WireSeal<'a>,
-    },
-    DestroyKek {
-        id: [u8; 16],
-    },
-    /// A token domain operation.
-    Vault(super::VaultRequest<'a>),
+    // Valid only after `ProcessTask::Serve`.
+    SignIdentity { message: Bytes<'a> },
+    CreateSealingKey { id: [u8; 16] },
+    Seal { id: [u8; 16], aad: Bytes<'a>, plaintext: Bytes<'a> },
+    Unseal { id: [u8; 16], aad: Bytes<'a>, sealed: Bytes<'a> },
+    DestroySealingKey { id: [u8; 16] },
+    CreateSigningKey { id: [u8; 16], scheme: u32 },
+    Sign { id: [u8; 16], scheme: u32, to_sign: Bytes<'a> },
+    DestroySigningKey { id: [u8; 16], scheme: u32 },
+    CreateKek { id: [u8; 16] },
+    ReplicateKek { id: [u8; 16], transfer: Bytes<'a> },
+    GenerateDataKey { bytes: u64, params: WireSealParams<'a> },
+    Wrap { params: WireSealParams<'a>, plaintext: Bytes<'a> },
+    Unwrap { params: WireSealParams<'a>, sealed: Bytes<'a> },
+    Rewrap { from: WireSealParams<'a>, sealed: Bytes<'a>, to: WireSealParams<'a> },
+    DestroyKek { id: [u8; 16] },
+    CreateVaultKey(WireVaultKey),
+    ReplicateVaultKey { key: WireVaultKey, transfer: Bytes<'a> },
+    DestroyVaultKey(WireVaultKey),
+    Fingerprints { key: [u8; 16], inputs: Vec<Bytes<'a>> },
+    CreateStrictKey { kek: [u8; 16] },
+    RewrapStrictKey { key: WireStrictKey<'a>, to: [u8; 16] },
+    SealRows { key: WireStrictKey<'a>, rows: Vec<(Bytes<'a>, Bytes<'a>)> },
+    UnsealRows { key: WireStrictKey<'a>, rows: Vec<(Bytes<'a>, WireRowCiphertext<'a>)> },
+    EvictStrictKeys,
+    CreateRecoverable { key: WireHomeKey, modulus: Bytes<'a> },
+    RestoreKey { key: WireHomeKey, carrier: Bytes<'a>, wrapped: Bytes<'a> },
     Status,
-    /// A liveness probe, which also reports hung workers. It does not involve the HSM.
-    Pulse,
-    DestroySigningKey {
-        id: [u8; 16],
-        scheme: u32,
-    },
-    CreateRecoverable {
-        key: WireHomeKey,
-        modulus: Bytes<'a>,
-    },
-    RestoreKey {
-        key: WireHomeKey,
-        carrier: Bytes<'a>,
-        wrapped: Bytes<'a>,
-    },
-}
+    Liveness,
 
-/// [`Seal`], borrowed.
-#[derive(Serialize, Deserialize)]
-#[serde(bound(deserialize = "'de: 'a"))]
-pub struct WireSeal<'a> {
-    kek: [u8; 16],
-    aad: Bytes<'a>,
-}
-
-impl<'a> From<&'a SealParams> for WireSeal<'a> {
-    fn from(seal: &'a SealParams) -> Self {
-        Self { kek: seal.kek.0, aad: Bytes(&seal.aad) }
-    }
-}
-
-impl From<WireSeal<'_>> for SealParams {
-    fn from(under: WireSeal<'_>) -> Self {
-        Self { kek: tally_domain::ports::hsm::KekId(under.kek), aad: under.aad.0.to_vec() }
-    }
+    // Valid only after `ProcessTask::Pair`.
+    GenerateTransportKey,
+    GenerateTransferKey { moduli: [Bytes<'a>; 2] },
+    ImportTransferKey { wrapped: Bytes<'a> },
+    DestroyTransferKey,
+    CreateProof,
+    VerifyProof(Proof),
 }

@@ -1,16 +1,20 @@
 //! Responses from the module's process, and the encoding of each port result as a response.
 
-use super::backup::{WireInstalled, WireRecoverable};
 use super::error::WireError;
-use super::pairing::{WirePartnerInfo, WireProof};
 use super::status::WireStatus;
-use super::{Bytes, Malformed, WireRowSeal};
+use super::values::{WireInstalledKey, WireRowCiphertext};
+use super::{Bytes, Malformed};
+use crate::pairing::PartnerInfo;
+use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::{DataKey, GeneratedKek, HsmError, HsmStatus, KeyCheckValue};
+use tally_domain::ports::hsm::{
+    DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
+};
+use tally_domain::token::Fingerprint;
 use tally_domain::{PublicKey, SecretBytes};
 
-/// An answer. Borrows the result, as [`super::Ask`] borrows the request.
+/// A response. It borrows secrets from the result, so that they are not copied.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub enum Response<'a> {
@@ -19,39 +23,40 @@ pub enum Response<'a> {
     Bytes(Bytes<'a>),
     Identity(String),
     PublicKey(Vec<u8>),
-    Kek { check_value: [u8; 3], transfer: Option<Bytes<'a>> },
+    Kek { check_value: [u8; 3], transfer: Option<Vec<u8>> },
     CheckValue([u8; 3]),
-    Transfer(Option<Bytes<'a>>),
+    KeyForStandby(Option<Vec<u8>>),
     DataKey { plaintext: Bytes<'a>, sealed: Bytes<'a> },
     Status(Box<WireStatus>),
-    Pulse { hung: u32, stuck: bool },
-    Met(Box<WirePartnerInfo>),
-    Two(Bytes<'a>, Bytes<'a>),
-    Proof(WireProof<'a>),
+    Liveness(Liveness),
+    PartnerInfo { label: String, serial: String, manufacturer: String, identity: String, is_paired: bool },
+    WrappedTransferKeys([Vec<u8>; 2]),
+    Proof(Proof),
     Fingerprints(Vec<[u8; 32]>),
-    Sealed(Vec<WireRowSeal<'a>>),
-    Opened(Vec<Option<Bytes<'a>>>),
-    Installed(WireInstalled),
-    Recoverable(WireRecoverable),
+    SealedRows(Vec<WireRowCiphertext<'a>>),
+    UnsealedRows(Vec<Option<Bytes<'a>>>),
+    InstalledKey(WireInstalledKey),
+    RecoverableKey { installed: WireInstalledKey, public_key: Option<Vec<u8>>, carrier: Vec<u8>, wrapped: Vec<u8> },
 }
 
 /// The response to a liveness probe, which does not involve the HSM.
-pub struct Pulse {
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Liveness {
     /// Workers that hang in a call into the module.
     pub hung: u32,
     /// Whether so many hang that the process should be replaced.
     pub stuck: bool,
 }
 
-/// A result that an [`Response`] can carry.
+/// A result that a [`Response`] can carry.
 pub trait WireResult: Sized + Send + 'static {
-    /// Puts the result into an answer.
+    /// Puts the result into a response.
     fn pack(&self) -> Response<'_>;
-    /// Takes the result out of an answer; `None` if the answer is of another kind.
+    /// Takes the result out of a response. Returns `None` if the response is invalid or of another kind.
     fn unpack(response: Response<'_>) -> Option<Self>;
 }
 
-/// Reads the outcome of an operation from the body of its answer.
+/// Reads the outcome of an operation from the body of its response.
 pub fn outcome<T: WireResult>(bytes: &[u8]) -> Result<Result<T, HsmError>, Malformed> {
     match super::body(bytes)? {
         Response::Failed(error) => Ok(Err(error.into())),
@@ -59,94 +64,77 @@ pub fn outcome<T: WireResult>(bytes: &[u8]) -> Result<Result<T, HsmError>, Malfo
     }
 }
 
-impl WireResult for () {
-    fn pack(&self) -> Response<'_> {
-        Response::Done
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        matches!(response, Response::Done).then_some(())
-    }
+/// Implements [`WireResult`] for each type, from the response that encodes it and the only pattern that decodes to it.
+macro_rules! wire_results {
+    ($($type:ty: |$value:pat_param| $pack:expr, $response:pat => $unpack:expr;)*) => {$(
+        impl WireResult for $type {
+            fn pack(&self) -> Response<'_> {
+                let $value = self;
+                $pack
+            }
+            fn unpack(response: Response<'_>) -> Option<Self> {
+                let $response = response else { return None };
+                Some($unpack)
+            }
+        }
+    )*};
 }
 
-impl WireResult for Vec<u8> {
-    fn pack(&self) -> Response<'_> {
-        Response::Bytes(Bytes(self))
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::Bytes(bytes) = response { Some(bytes.0.to_vec()) } else { None }
-    }
-}
-
-impl WireResult for SecretBytes {
-    fn pack(&self) -> Response<'_> {
-        Response::Bytes(Bytes(self.expose()))
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        Vec::unpack(response).map(Self::new)
-    }
-}
-
-impl WireResult for VerifyingKey {
-    fn pack(&self) -> Response<'_> {
-        Response::Identity(self.to_string())
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::Identity(key) = response { Self::parse(&key).ok() } else { None }
-    }
-}
-
-impl WireResult for PublicKey {
-    fn pack(&self) -> Response<'_> {
-        Response::PublicKey(self.to_spki())
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::PublicKey(spki) = response { Self::from_spki(&spki).ok() } else { None }
-    }
-}
-
-impl WireResult for GeneratedKek {
-    fn pack(&self) -> Response<'_> {
-        Response::Kek { check_value: self.check_value.0, transfer: self.transfer.as_deref().map(Bytes) }
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        let Response::Kek { check_value, transfer } = response else { return None };
-        Some(Self { check_value: KeyCheckValue(check_value), transfer: transfer.map(|t| t.0.to_vec()) })
-    }
-}
-
-impl WireResult for KeyCheckValue {
-    fn pack(&self) -> Response<'_> {
-        Response::CheckValue(self.0)
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::CheckValue(value) = response { Some(Self(value)) } else { None }
-    }
-}
-
-impl WireResult for DataKey {
-    fn pack(&self) -> Response<'_> {
-        Response::DataKey { plaintext: Bytes(self.plaintext.expose()), sealed: Bytes(&self.sealed) }
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        let Response::DataKey { plaintext, sealed } = response else { return None };
-        Some(Self { plaintext: SecretBytes::new(plaintext.0.to_vec()), sealed: sealed.0.to_vec() })
-    }
-}
-
-impl WireResult for HsmStatus {
-    fn pack(&self) -> Response<'_> {
-        Response::Status(Box::new(self.into()))
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::Status(status) = response { Some((*status).into()) } else { None }
-    }
-}
-
-impl WireResult for Pulse {
-    fn pack(&self) -> Response<'_> {
-        Response::Pulse { hung: self.hung, stuck: self.stuck }
-    }
-    fn unpack(response: Response<'_>) -> Option<Self> {
-        if let Response::Pulse { hung, stuck } = response { Some(Self { hung, stuck }) } else { None }
-    }
+wire_results! {
+    (): |()| Response::Done,
+        Response::Done => ();
+    Vec<u8>: |bytes| Response::Bytes(Bytes(bytes)),
+        Response::Bytes(bytes) => bytes.to_vec();
+    SecretBytes: |secret| Response::Bytes(Bytes(secret.expose())),
+        Response::Bytes(bytes) => bytes.to_secret();
+    VerifyingKey: |key| Response::Identity(key.to_string()),
+        Response::Identity(key) => Self::parse(&key).ok()?;
+    PublicKey: |key| Response::PublicKey(key.to_spki()),
+        Response::PublicKey(spki) => Self::from_spki(&spki).ok()?;
+    GeneratedKek: |kek| Response::Kek { check_value: kek.check_value.0, transfer: kek.transfer.clone() },
+        Response::Kek { check_value, transfer } => Self { check_value: KeyCheckValue(check_value), transfer };
+    KeyCheckValue: |value| Response::CheckValue(value.0),
+        Response::CheckValue(value) => Self(value);
+    Option<Vec<u8>>: |wrapped| Response::KeyForStandby(wrapped.clone()),
+        Response::KeyForStandby(wrapped) => wrapped;
+    DataKey: |key| Response::DataKey { plaintext: Bytes(key.plaintext.expose()), sealed: Bytes(&key.sealed) },
+        Response::DataKey { plaintext, sealed } => Self { plaintext: plaintext.to_secret(), sealed: sealed.to_vec() };
+    HsmStatus: |status| Response::Status(Box::new(status.into())),
+        Response::Status(status) => (*status).into();
+    Liveness: |liveness| Response::Liveness(*liveness),
+        Response::Liveness(liveness) => liveness;
+    PartnerInfo:
+        |info| Response::PartnerInfo {
+            label: info.label.clone(),
+            serial: info.serial.clone(),
+            manufacturer: info.manufacturer.clone(),
+            identity: info.identity.to_string(),
+            is_paired: info.is_paired,
+        },
+        Response::PartnerInfo { label, serial, manufacturer, identity, is_paired } =>
+            Self { label, serial, manufacturer, identity: VerifyingKey::parse(&identity).ok()?, is_paired };
+    [Vec<u8>; 2]: |wrapped| Response::WrappedTransferKeys(wrapped.clone()),
+        Response::WrappedTransferKeys(wrapped) => wrapped;
+    Proof: |proof| Response::Proof(proof.clone()),
+        Response::Proof(proof) => proof;
+    Vec<Fingerprint>: |all| Response::Fingerprints(all.iter().map(|fingerprint| fingerprint.0).collect()),
+        Response::Fingerprints(all) => all.into_iter().map(Fingerprint).collect();
+    Vec<RowCiphertext>: |rows| Response::SealedRows(rows.iter().map(Into::into).collect()),
+        Response::SealedRows(rows) => rows.into_iter().map(Into::into).collect();
+    Vec<Option<SecretBytes>>:
+        |rows| Response::UnsealedRows(rows.iter().map(|row| row.as_ref().map(|row| Bytes(row.expose()))).collect()),
+        Response::UnsealedRows(rows) => rows.into_iter().map(|row| row.map(Bytes::to_secret)).collect();
+    InstalledKey: |key| Response::InstalledKey(key.into()),
+        Response::InstalledKey(key) => key.into();
+    RecoverableKey:
+        |key| Response::RecoverableKey {
+            installed: (&key.installed).into(),
+            public_key: key.public_key.as_ref().map(PublicKey::to_spki),
+            carrier: key.carrier.clone(),
+            wrapped: key.wrapped.clone(),
+        },
+        Response::RecoverableKey { installed, public_key, carrier, wrapped } => {
+            let public_key = public_key.as_deref().map(PublicKey::from_spki).transpose().ok()?;
+            Self { installed: installed.into(), public_key, carrier, wrapped }
+        };
 }

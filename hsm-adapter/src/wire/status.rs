@@ -2,12 +2,22 @@
 
 use super::error::{WireError, intern_name};
 use serde::{Deserialize, Serialize};
-use tally_domain::ports::hsm::{BreakerState, HsmStatus, Isolation, Latency, PinState};
+use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
-/// [`HsmStatus`], field by field. The standby is omitted: a process serves one HSM, and a nested status would allow
-/// unbounded recursion.
+/// [`HsmStatus`]. The fault and the latencies are sent separately, because their operation names must be interned.
 #[derive(Serialize, Deserialize)]
 pub struct WireStatus {
+    #[serde(with = "StatusFields")]
+    status: HsmStatus,
+    fault: Option<WireError>,
+    latencies: Vec<WireLatency>,
+}
+
+/// The node fills in the process and its restarts. The standby is omitted: a process serves one HSM, and a nested
+/// status would allow unbounded recursion.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "HsmStatus")]
+struct StatusFields {
     module: String,
     model: String,
     label: String,
@@ -19,14 +29,31 @@ pub struct WireStatus {
     sessions: u32,
     hung: u32,
     queued: u32,
-    breaker: WireBreaker,
-    pin: WirePin,
-    fault: Option<WireError>,
-    proven_ms_ago: Option<u64>,
-    latencies: Vec<WireLatency>,
+    #[serde(with = "WireBreaker")]
+    breaker: BreakerState,
+    #[serde(with = "WirePin")]
+    pin: PinState,
+    last_signed_ms_ago: Option<u64>,
+    #[serde(skip, default = "process_isolation")]
+    isolation: Isolation,
+    #[serde(skip)]
+    process: Option<u32>,
+    #[serde(skip)]
+    restarts: u32,
+    #[serde(skip)]
+    fault: Option<HsmError>,
+    #[serde(skip)]
+    latencies: Vec<Latency>,
+    #[serde(skip)]
+    standby: Option<Box<HsmStatus>>,
+}
+
+fn process_isolation() -> Isolation {
+    Isolation::Process
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(remote = "BreakerState")]
 enum WireBreaker {
     Closed,
     Open,
@@ -34,6 +61,7 @@ enum WireBreaker {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(remote = "PinState")]
 enum WirePin {
     Good,
     CountLow,
@@ -51,74 +79,15 @@ struct WireLatency {
 }
 
 impl From<&HsmStatus> for WireStatus {
-    fn from(s: &HsmStatus) -> Self {
-        let s = s.clone();
-        Self {
-            module: s.module,
-            model: s.model,
-            label: s.label,
-            serial: s.serial,
-            hardware: s.hardware,
-            firmware: s.firmware,
-            cryptoki: s.cryptoki,
-            capabilities: s.capabilities,
-            sessions: s.sessions,
-            hung: s.hung,
-            queued: s.queued,
-            breaker: match s.breaker {
-                BreakerState::Closed => WireBreaker::Closed,
-                BreakerState::Open => WireBreaker::Open,
-                BreakerState::HalfOpen => WireBreaker::HalfOpen,
-            },
-            pin: match s.pin {
-                PinState::Good => WirePin::Good,
-                PinState::CountLow => WirePin::CountLow,
-                PinState::FinalTry => WirePin::FinalTry,
-                PinState::Refused => WirePin::Refused,
-                PinState::Locked => WirePin::Locked,
-            },
-            fault: s.fault.as_ref().map(WireError::from),
-            proven_ms_ago: s.last_signed_ms_ago,
-            latencies: s.latencies.into_iter().map(WireLatency::from).collect(),
-        }
+    fn from(status: &HsmStatus) -> Self {
+        let latencies = status.latencies.iter().cloned().map(Into::into).collect();
+        Self { status: status.clone(), fault: status.fault.as_ref().map(Into::into), latencies }
     }
 }
 
 impl From<WireStatus> for HsmStatus {
-    /// The caller fills in the process and its restarts, which the other side cannot know.
-    fn from(s: WireStatus) -> Self {
-        Self {
-            module: s.module,
-            model: s.model,
-            label: s.label,
-            serial: s.serial,
-            hardware: s.hardware,
-            firmware: s.firmware,
-            cryptoki: s.cryptoki,
-            isolation: Isolation::Process,
-            process: None,
-            restarts: 0,
-            capabilities: s.capabilities,
-            sessions: s.sessions,
-            hung: s.hung,
-            queued: s.queued,
-            breaker: match s.breaker {
-                WireBreaker::Closed => BreakerState::Closed,
-                WireBreaker::Open => BreakerState::Open,
-                WireBreaker::HalfOpen => BreakerState::HalfOpen,
-            },
-            pin: match s.pin {
-                WirePin::Good => PinState::Good,
-                WirePin::CountLow => PinState::CountLow,
-                WirePin::FinalTry => PinState::FinalTry,
-                WirePin::Refused => PinState::Refused,
-                WirePin::Locked => PinState::Locked,
-            },
-            fault: s.fault.map(Into::into),
-            last_signed_ms_ago: s.proven_ms_ago,
-            latencies: s.latencies.into_iter().map(Latency::from).collect(),
-            standby: None,
-        }
+    fn from(WireStatus { status, fault, latencies }: WireStatus) -> Self {
+        Self { fault: fault.map(Into::into), latencies: latencies.into_iter().map(Into::into).collect(), ..status }
     }
 }
 

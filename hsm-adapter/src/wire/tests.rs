@@ -115,3 +115,8 @@ fn malformed_input_is_rejected_without_a_panic() {
         }
     }
 }
+
+#[test]
+fn error_that_reports_a_version_mismatch_keeps_its_encoding() {
+    assert_eq!(outcome::<()>(&[0, 3, 1, b'v']), Ok(Err(HsmError::Configuration { detail: "v".into() })));
+}

@@ -33,7 +33,8 @@ pub struct TransportKey {
 }
 
 /// Proof that an HSM has the transfer key: a fresh key wrapped under it, and a known plaintext encrypted with the fresh
-/// key.
+/// key. It is not secret.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Proof {
     /// The fresh key, wrapped.
     pub wrapped: Vec<u8>,
