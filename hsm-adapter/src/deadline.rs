@@ -1,7 +1,7 @@
 //! The deadline of an operation.
 
 use crate::fault::{Class, Fault};
-use std::sync::{Condvar, MutexGuard, PoisonError};
+use parking_lot::{Condvar, MutexGuard};
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::HsmError;
 
@@ -27,7 +27,8 @@ impl OpDeadline {
 }
 
 /// Waits for a change until `due`; `None` if it is past.
-pub fn wait<'a, T>(changed: &Condvar, guard: MutexGuard<'a, T>, due: Instant) -> Option<MutexGuard<'a, T>> {
+pub fn wait<'a, T>(changed: &Condvar, mut guard: MutexGuard<'a, T>, due: Instant) -> Option<MutexGuard<'a, T>> {
     let remaining = due.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())?;
-    Some(changed.wait_timeout(guard, remaining).unwrap_or_else(PoisonError::into_inner).0)
+    changed.wait_for(&mut guard, remaining);
+    Some(guard)
 }

@@ -2,7 +2,7 @@
 //! call into a module may never return. A hung worker loses its locks.
 
 use crate::deadline::wait;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Condvar, Mutex};
 use std::time::Instant;
 
 /// The number of a worker, unique in the process.
@@ -47,7 +47,7 @@ pub struct ObjectLock {
 impl Gate {
     /// Enters the module. `None` if another operation has the module to itself until `deadline`.
     pub fn enter(&'static self, deadline: Instant) -> Option<ModuleGuard> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while state.exclusive {
             state = wait(&self.changed, state, deadline)?;
         }
@@ -57,7 +57,7 @@ impl Gate {
 
     /// Takes the shared lock for using keys.
     pub fn lock_shared(&'static self, worker: WorkerId, deadline: Instant) -> Option<ObjectLock> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while state.writer.is_some() || state.waiting_writers > 0 {
             state = wait(&self.changed, state, deadline)?;
         }
@@ -68,13 +68,13 @@ impl Gate {
 
     /// Takes the exclusive lock for finding, creating or destroying keys (SoftHSM issue 573).
     pub fn lock_exclusive(&'static self, worker: WorkerId, deadline: Instant) -> Option<ObjectLock> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.waiting_writers += 1;
         while state.writer.is_some() || !state.readers.is_empty() {
             match wait(&self.changed, state, deadline) {
                 Some(again) => state = again,
                 None => {
-                    self.state().waiting_writers -= 1;
+                    self.state.lock().waiting_writers -= 1;
                     self.changed.notify_all();
                     return None;
                 }
@@ -93,14 +93,10 @@ impl Gate {
     /// Releases a hung worker's locks, so that others can continue. The worker still counts as inside the module. The
     /// outcome of its operation is unknown and is never returned.
     pub fn abandon(&self, worker: WorkerId) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.readers.retain(|d| *d != worker);
         state.writer = state.writer.filter(|d| *d != worker);
         self.changed.notify_all();
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -116,7 +112,7 @@ impl ModuleGuard {
     /// time, or also wants exclusive access.
     pub fn exclusive(&self, deadline: Instant) -> Option<ExclusiveGuard<'_>> {
         let gate = self.0;
-        let mut state = gate.state();
+        let mut state = gate.state.lock();
         if state.exclusive {
             return None;
         }
@@ -125,7 +121,7 @@ impl ModuleGuard {
             match wait(&gate.changed, state, deadline) {
                 Some(again) => state = again,
                 None => {
-                    gate.state().exclusive = false;
+                    gate.state.lock().exclusive = false;
                     gate.changed.notify_all();
                     return None;
                 }
@@ -138,7 +134,7 @@ impl ModuleGuard {
 impl ObjectLock {
     /// Atomically downgrades the exclusive lock to a shared one. Returns `None` if the worker has been abandoned.
     pub fn downgrade(mut self) -> Option<Self> {
-        let mut state = self.gate.state();
+        let mut state = self.gate.state.lock();
         state.writer.take_if(|worker| *worker == self.worker)?;
         state.readers.push(self.worker);
         self.is_exclusive = false;
@@ -149,21 +145,21 @@ impl ObjectLock {
 
 impl Drop for ModuleGuard {
     fn drop(&mut self) {
-        self.0.state().active -= 1;
+        self.0.state.lock().active -= 1;
         self.0.changed.notify_all();
     }
 }
 
 impl Drop for ExclusiveGuard<'_> {
     fn drop(&mut self) {
-        self.0.0.state().exclusive = false;
+        self.0.0.state.lock().exclusive = false;
         self.0.0.changed.notify_all();
     }
 }
 
 impl Drop for ObjectLock {
     fn drop(&mut self) {
-        let mut state = self.gate.state();
+        let mut state = self.gate.state.lock();
         if self.is_exclusive {
             state.writer = state.writer.filter(|d| *d != self.worker);
         } else if let Some(at) = state.readers.iter().position(|d| *d == self.worker) {

@@ -3,9 +3,9 @@
 use crate::breaker::Breaker;
 use crate::fault::{Class, Fault};
 use crate::pool::Priority;
+use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
@@ -192,7 +192,7 @@ impl Health {
 
     /// Fails while the breaker is open.
     pub fn admit(&self) -> Result<(), HsmError> {
-        let state = self.state();
+        let state = self.state.lock();
         match state.breaker {
             Breaker::Closed { .. } => Ok(()),
             Breaker::Open { .. } | Breaker::HalfOpen { .. } => Err(HsmError::Down { detail: state.why.clone() }),
@@ -203,7 +203,7 @@ impl Health {
     pub fn record<T>(&self, operation: Operation, elapsed: Duration, outcome: &Result<T, Fault>) {
         match outcome {
             Ok(_) => {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 state.breaker.record_success();
                 if let Some(samples) = state.samples.get_mut(operation as usize) {
                     samples.add(elapsed);
@@ -217,7 +217,7 @@ impl Health {
     /// Records an HSM failure: an error or a timeout.
     pub fn record_failure(&self, why: String) {
         let (now, jitter) = (Instant::now(), self.jitter());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.next_check = state.next_check.min(now + RECHECK_DELAY);
         if state.breaker.record_failure(now, jitter) {
             tracing::error!(why, "the HSM is down; retrying in the background");
@@ -228,7 +228,7 @@ impl Health {
     /// Returns the check that is due now, if any. `timeout` is its timeout.
     pub fn due_check(&self, timeout: Duration) -> Option<Check> {
         let now = Instant::now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.breaker.begin_probe(now, timeout) {
             return Some(Check { new_session: true, restart: state.failed_probes >= PROBES_BEFORE_RESTART });
         }
@@ -243,7 +243,7 @@ impl Health {
     /// Records how a check ended: with the state of the PIN, or with a fault.
     pub fn record_check(&self, outcome: &Result<PinState, Fault>) {
         let (now, jitter) = (Instant::now(), self.jitter());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match outcome {
             Ok(pin) => {
                 if *pin != PinState::Good && *pin != state.pin {
@@ -267,7 +267,7 @@ impl Health {
 
     /// Returns a health snapshot for the operator.
     pub fn snapshot(&self) -> HealthSnapshot {
-        let state = self.state();
+        let state = self.state.lock();
         let latencies = Operation::ALL.iter().zip(&state.samples).filter_map(|(o, s)| s.latency(o.name()));
         HealthSnapshot {
             breaker: state.breaker.state(),
@@ -280,10 +280,6 @@ impl Health {
     /// A random number from 0 to 1. Not a secret.
     fn jitter(&self) -> f64 {
         f64::from(self.random.hash_one(Instant::now()) as u32) / f64::from(u32::MAX)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@
 //! for key check values (docs/adr/0006).
 
 use crate::fault::Fault;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 /// The recommended IV length for GCM: 96 bits.
 pub const IV_BYTES: usize = 12;
@@ -32,18 +32,14 @@ impl IvGenerator {
     /// Returns the next IV. `draw` supplies random bytes if a new series is needed.
     pub fn next(&self, draw: impl Fn(&mut RandomPrefixes) -> Result<(), Fault>) -> Result<[u8; IV_BYTES], Fault> {
         loop {
-            if let Some(iv) = self.series().next() {
+            if let Some(iv) = self.0.lock().next() {
                 return Ok(iv);
             }
             // Not under the lock: the call may hang, and must not hold up others.
             let mut random = RandomPrefixes::default();
             draw(&mut random)?;
-            self.series().renew(random)?;
+            self.0.lock().renew(random)?;
         }
-    }
-
-    fn series(&self) -> MutexGuard<'_, Series> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -105,7 +101,7 @@ mod tests {
         assert_eq!(all.iter().collect::<HashSet<_>>().len() as u64, THREADS * EACH);
         let prefixes: HashSet<_> = all.iter().map(|iv| &iv[..8]).collect();
         assert_eq!(prefixes.len(), 2, "one series was used up, and one begun");
-        assert!(ivs.series().remaining > Series::LENGTH - THREADS * EACH, "what is left of a series was thrown away");
+        assert!(ivs.0.lock().remaining > Series::LENGTH - THREADS * EACH, "what is left of a series was thrown away");
     }
 
     #[test]
@@ -113,7 +109,7 @@ mod tests {
         let ivs = with_remaining(0);
         let first = ivs.next(|to| fake_random(&AtomicU64::new(0), to)).unwrap();
         assert_eq!(first, [0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff]);
-        ivs.series().remaining = 1;
+        ivs.0.lock().remaining = 1;
         let unused = |_: &mut RandomPrefixes| panic!("the series is not used up");
         assert_eq!(ivs.next(unused).unwrap(), [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0]);
     }

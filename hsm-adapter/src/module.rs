@@ -14,10 +14,10 @@ use crate::spy;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::TokenInfo;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use tally_domain::ports::hsm::HsmError;
 
 static MODULES: Mutex<BTreeMap<PathBuf, &'static Module>> = Mutex::new(BTreeMap::new());
@@ -55,7 +55,7 @@ impl Module {
         {
             return Err(spy::refused(path));
         }
-        let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut modules = MODULES.lock();
         if let Some(existing) = modules.get(&real) {
             let forked =
                 || config_error(format!("`{path_text}` was in use before this process was forked: use a new process"));
@@ -142,7 +142,7 @@ impl Module {
                 return Err(token_match_error(config, first.is_some(), available.iter().map(|(_, info)| info)).into());
             }
         };
-        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.tokens.lock();
         if let Some(existing) = tokens.iter().find(|t| t.matches(info)) {
             existing.set_slot(slot);
             return Ok(existing);
@@ -158,20 +158,20 @@ struct Starting;
 
 impl Starting {
     fn begin(path: &Path) -> Self {
-        *STARTING.lock().unwrap_or_else(PoisonError::into_inner) = Some(path.to_owned());
+        *STARTING.lock() = Some(path.to_owned());
         Self
     }
 }
 
 impl Drop for Starting {
     fn drop(&mut self) {
-        *STARTING.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *STARTING.lock() = None;
     }
 }
 
 /// The error for a connection timeout. It names the module if that is still initializing.
 pub fn connect_timeout_error(operation: &'static str) -> HsmError {
-    match &*STARTING.lock().unwrap_or_else(PoisonError::into_inner) {
+    match &*STARTING.lock() {
         Some(path) => config_error(format!(
             "the PKCS#11 module `{}` did not initialise: C_Initialize has not returned; check the module's \
              configuration, and that the device or service it connects to is reachable",

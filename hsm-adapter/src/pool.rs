@@ -5,9 +5,10 @@ use crate::deadline::OpDeadline;
 use crate::gate::WorkerId;
 use crate::owner_process::OwnerProcess;
 use futures_channel::oneshot;
+use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tally_domain::ports::Pending;
@@ -148,21 +149,21 @@ impl<D> WorkQueue<D> {
 
     /// Workers that can take work.
     pub fn live(&self) -> usize {
-        self.state().live()
+        self.state.lock().live()
     }
 
     /// Workers that hang in a call into the module.
     pub fn hung(&self) -> usize {
-        self.state().hung()
+        self.state.lock().hung()
     }
 
     /// The number of queued operations.
     pub fn queued(&self) -> usize {
-        self.state().queues.iter().map(VecDeque::len).sum()
+        self.state.lock().queues.iter().map(VecDeque::len).sum()
     }
 
     fn queue(&self, priority: Priority, job: Job<D>) -> Result<(), HsmError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(down) = self.down(&state) {
             return Err(down);
         }
@@ -187,7 +188,7 @@ impl<D> WorkQueue<D> {
         let id = WorkerId(NEXT_WORKER.fetch_add(1, Ordering::Relaxed));
         let work_queue = Arc::clone(self);
         // Hold the lock until the thread is registered, because the thread removes itself when it exits.
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.threads.insert(id, spawn("tally-hsm", move || work_queue.work(id))?);
         Ok(())
     }
@@ -203,7 +204,7 @@ impl<D> WorkQueue<D> {
 
     /// Waits for the next job. `None` if this worker is to end.
     fn next(&self, id: WorkerId) -> Option<Work<D>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.busy.remove(&id);
         loop {
             // A hung worker has returned after being replaced, so there is one too many. The worker that exits removes
@@ -223,7 +224,7 @@ impl<D> WorkQueue<D> {
             if state.closing {
                 return None;
             }
-            state = self.queued.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.queued.wait(&mut state);
         }
     }
 
@@ -231,21 +232,21 @@ impl<D> WorkQueue<D> {
     fn watch(self: &Arc<Self>) {
         loop {
             {
-                let state = self.state();
+                let mut state = self.state.lock();
                 if state.closing {
                     return;
                 }
-                let _woken = self.ending.wait_timeout(state, WATCHDOG_INTERVAL);
+                self.ending.wait_for(&mut state, WATCHDOG_INTERVAL);
             }
             self.expire(Instant::now());
-            while self.state().needs_worker(self.workers) && self.start_worker().is_ok() {}
+            while self.state.lock().needs_worker(self.workers) && self.start_worker().is_ok() {}
             (self.callbacks.tick)(self);
         }
     }
 
     /// Answers callers whose deadline has passed, and counts the workers that were busy with them as hung.
     fn expire(&self, now: Instant) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for queue in &mut state.queues {
             queue.retain(|job| {
                 let is_pending = now < job.responder.due();
@@ -266,10 +267,6 @@ impl<D> WorkQueue<D> {
         if let Some(down) = self.down(&state) {
             state.queues.iter_mut().flat_map(std::mem::take).for_each(|job| job.responder.fail(&down));
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State<D>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -295,7 +292,7 @@ struct ExitGuard<'a, D: 'static> {
 
 impl<D> Drop for ExitGuard<'_, D> {
     fn drop(&mut self) {
-        let mut state = self.work_queue.state();
+        let mut state = self.work_queue.state.lock();
         state.busy.remove(&self.id);
         state.threads.remove(&self.id);
         drop(state);
@@ -312,13 +309,12 @@ impl<D> Drop for Pool<D> {
             return;
         }
         let until = Instant::now() + self.work_queue.deadline;
-        let mut state = self.work_queue.state();
+        let mut state = self.work_queue.state.lock();
         state.closing = true;
         self.work_queue.queued.notify_all();
         self.work_queue.ending.notify_all();
         while state.live() > 0 && Instant::now() < until {
-            state =
-                self.work_queue.ending.wait_timeout(state, WATCHDOG_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+            self.work_queue.ending.wait_for(&mut state, WATCHDOG_INTERVAL);
         }
         drop(state);
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {
@@ -327,7 +323,7 @@ impl<D> Drop for Pool<D> {
         // The remaining callers are waiting for a hung worker, or are queued behind one. A full deadline has passed, so
         // time them all out.
         self.work_queue.expire(until + self.work_queue.deadline);
-        if !self.work_queue.state().threads.is_empty() {
+        if !self.work_queue.state.lock().threads.is_empty() {
             tracing::warn!("a worker is hung in the PKCS#11 module and was abandoned");
         }
     }
@@ -341,7 +337,7 @@ struct PendingResponse<T> {
 
 impl<T> PendingResponse<T> {
     fn respond(&self, result: Result<T, HsmError>) {
-        let sender = self.sender.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let sender = self.sender.lock().take();
         // If the caller has gone, nobody needs the answer.
         let _gone = sender.map(|s| s.send(result));
     }

@@ -10,10 +10,11 @@ use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner as _};
 use crate::wire::{
     self, Bytes, Frame, Hello, HsmSettings, Liveness, Malformed, ProcessTask, Request, Response, WireError, WireResult,
 };
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::HsmScheme;
 use tally_domain::ports::Pending;
@@ -216,7 +217,7 @@ impl ResponseWriter {
     }
 
     fn write(&self, frame: Option<Frame>) {
-        let mut socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut socket = self.0.lock();
         // The write fails if the node has disconnected. The read loop notices that and exits.
         if let Some(frame) = frame
             && let Err(e) = socket.write_all(&frame)

@@ -7,8 +7,8 @@ use crate::process::{wait, wait_until};
 use cryptoki::mechanism::MechanismType;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
@@ -292,7 +292,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
                         let sealed = wait(pair.wrap(under(1), secret()));
                         match sealed.and_then(|sealed| unwraps(&pair, 1, &sealed)) {
                             Ok(()) => drop(done.fetch_add(1, Ordering::Relaxed)),
-                            Err(error) => lost.lock().unwrap().push(error),
+                            Err(error) => lost.lock().push(error),
                         }
                     }
                 });
@@ -310,7 +310,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
             more("work at the primary again");
             stop.store(true, Ordering::Relaxed);
         });
-        for error in lost.into_inner().unwrap() {
+        for error in lost.into_inner() {
             let started = matches!(error, HsmError::Deadline { started: true, .. });
             assert!(may_be_lost && started, "{fault}: {error}");
         }

@@ -53,12 +53,12 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
     if let Ok(case) = std::env::var(CASE) {
         return Some(case);
     }
-    let queue = std::sync::Mutex::new(cases.iter());
+    let queue = parking_lot::Mutex::new(cases.iter());
     std::thread::scope(|scope| {
         for _ in 0..PARALLEL {
             scope.spawn(|| {
                 loop {
-                    let next = queue.lock().unwrap().next();
+                    let next = queue.lock().next();
                     let Some(case) = next else { return };
                     let dir = tempfile::tempdir().unwrap();
                     assert_success(start::<K>(name, dir.path(), &[(CASE, case)]), case);

@@ -10,9 +10,9 @@ use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState, UserType};
 use cryptoki::slot::{Slot, TokenInfo};
 use cryptoki::types::RawAuthPin;
+use parking_lot::{Condvar, Mutex};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{HsmError, PinState};
@@ -115,7 +115,7 @@ impl OpenSession {
 
 impl Drop for LoginStateGuard {
     fn drop(&mut self) {
-        *self.token.login_state() = std::mem::replace(&mut self.login_state, LoginState::CheckedOut);
+        *self.token.login_state.lock() = std::mem::replace(&mut self.login_state, LoginState::CheckedOut);
         self.token.returned.notify_all();
     }
 }
@@ -149,12 +149,12 @@ impl Pkcs11Token {
 
     /// The HSM's slot. It may change when the module is reinitialized.
     pub fn slot(&self) -> Slot {
-        *self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.slot.lock()
     }
 
     /// Records the HSM's current slot.
     pub fn set_slot(&self, slot: Slot) {
-        *self.slot.lock().unwrap_or_else(PoisonError::into_inner) = slot;
+        *self.slot.lock() = slot;
     }
 
     /// Logs in, or shares the existing login. The PIN is tried only if there is no login yet.
@@ -220,7 +220,7 @@ impl Pkcs11Token {
 
     /// Whether the HSM has rejected our PIN.
     pub fn is_pin_refused(&self) -> bool {
-        matches!(*self.login_state(), LoginState::Refused { .. })
+        matches!(*self.login_state.lock(), LoginState::Refused { .. })
     }
 
     /// Derives the PIN state from `info` and from our own login attempt.
@@ -241,35 +241,27 @@ impl Pkcs11Token {
     /// Returns this session's cached handle for a key. Use the handle without releasing the lock under which it was
     /// read.
     pub fn handle(&self, session: &OpenSession, key: Key) -> Option<ObjectHandle> {
-        self.handles().get(&key)?.get(&session.number).copied()
+        self.handles.lock().get(&key)?.get(&session.number).copied()
     }
 
     /// Remembers a handle for the session that found it.
     pub fn cache_handle(&self, session: &OpenSession, key: Key, handle: ObjectHandle) {
-        self.handles().entry(key).or_default().insert(session.number, handle);
+        self.handles.lock().entry(key).or_default().insert(session.number, handle);
     }
 
     /// Forgets the handles of a key in all sessions.
     pub fn evict_handles(&self, key: Key) {
-        self.handles().remove(&key);
+        self.handles.lock().remove(&key);
     }
 
     fn clear_handles(&self) {
-        self.handles().clear();
-    }
-
-    fn handles(&self) -> MutexGuard<'_, Handles> {
-        self.handles.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn login_state(&self) -> MutexGuard<'_, LoginState> {
-        self.login_state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handles.lock().clear();
     }
 
     /// Takes the login state, so that the module can be called without holding a mutex. Returns `None` if another
     /// thread holds it past the deadline.
     fn take_login_state(&'static self, op_deadline: &OpDeadline) -> Option<LoginStateGuard> {
-        let mut login_state = self.login_state();
+        let mut login_state = self.login_state.lock();
         while matches!(*login_state, LoginState::CheckedOut) {
             login_state = wait(&self.returned, login_state, op_deadline.due)?;
         }

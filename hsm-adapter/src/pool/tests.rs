@@ -93,7 +93,7 @@ fn higher_priorities_go_first() {
         .map(|priority| {
             let order = Arc::clone(&order);
             pool.work_queue().submit(priority, OpDeadline::new("x", pool.work_queue().deadline()), move |(), _| {
-                order.lock().unwrap().push(priority);
+                order.lock().push(priority);
                 Ok(())
             })
         })
@@ -102,7 +102,7 @@ fn higher_priorities_go_first() {
     drop(release);
     wait(first).unwrap();
     queued.into_iter().for_each(|q| wait(q).unwrap());
-    let served = order.lock().unwrap().clone();
+    let served = order.lock().clone();
     assert_eq!(served, [Priority::Sign, Priority::Sign, Priority::Seal, Priority::Seal, Priority::Maintenance]);
 }
 

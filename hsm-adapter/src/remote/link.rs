@@ -8,11 +8,12 @@ use crate::fault::Fault;
 use crate::wire::{self, Malformed, WireResult};
 use futures_channel::oneshot;
 use outgoing::Outgoing;
+use parking_lot::{Condvar, Mutex};
 use serde::Serialize;
 use std::collections::HashMap;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::HsmError;
@@ -113,7 +114,7 @@ impl Link {
     fn begin(&self, id: u64, call: Call, request: &impl Serialize) -> Result<(), (Call, HsmError)> {
         let Some(frame) = wire::frame(id, request) else { return Err((call, too_long())) };
         {
-            let mut calls = self.calls();
+            let mut calls = self.calls.lock();
             if calls.closed {
                 return Err((call, HsmError::Down { detail: "its process is being replaced".into() }));
             }
@@ -126,12 +127,12 @@ impl Link {
             return Ok(());
         }
         // If the call is no longer there, the connection has ended, and the caller has been answered.
-        self.calls().in_flight.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
+        self.calls.lock().in_flight.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
     }
 
     /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent.
     pub fn expire(&self, now: Instant) {
-        let due: Vec<_> = self.calls().in_flight.extract_if(|_, call| now >= call.due).collect();
+        let due: Vec<_> = self.calls.lock().in_flight.extract_if(|_, call| now >= call.due).collect();
         for (id, call) in due {
             let started = !self.outgoing.cancel(id);
             let _answered = (call.respond)(Reply::Error(HsmError::Deadline { operation: call.operation, started }));
@@ -140,16 +141,16 @@ impl Link {
 
     /// Waits for `timeout`, or until the connection ends. Returns whether it has ended.
     pub fn wait_for_close(&self, timeout: Duration) -> bool {
-        let calls = self.calls();
-        if calls.closed {
-            return true;
+        let mut calls = self.calls.lock();
+        if !calls.closed {
+            self.changed.wait_for(&mut calls, timeout);
         }
-        self.changed.wait_timeout(calls, timeout).unwrap_or_else(PoisonError::into_inner).0.closed
+        calls.closed
     }
 
     /// Closes the connection. Calls in flight stay pending until [`Link::fail`].
     pub fn close(&self) {
-        self.calls().closed = true;
+        self.calls.lock().closed = true;
         self.outgoing.close();
         self.changed.notify_all();
     }
@@ -162,7 +163,7 @@ impl Link {
     /// Ends the connection, and answers the calls that are still under way with an error.
     pub fn fail(&self, why: &str) {
         self.close();
-        let open = std::mem::take(&mut self.calls().in_flight);
+        let open = std::mem::take(&mut self.calls.lock().in_flight);
         for call in open.into_values() {
             let _answered = (call.respond)(Reply::Error(device_error(call.operation, why.into())));
         }
@@ -184,7 +185,7 @@ impl Link {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {
                     // A late response has no matching call, because the caller has already received a timeout.
-                    let call = self.calls().in_flight.remove(&id);
+                    let call = self.calls.lock().in_flight.remove(&id);
                     if call.is_some_and(|call| (call.respond)(Reply::Body(&body)).is_err()) {
                         tracing::error!("the PKCS#11 module's process violated the protocol");
                         break;
@@ -198,10 +199,6 @@ impl Link {
             }
         }
         self.close();
-    }
-
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

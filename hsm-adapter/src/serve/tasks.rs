@@ -1,7 +1,8 @@
 //! A small executor: one thread that drives futures to completion.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 use tally_domain::ports::Pending;
 
@@ -38,7 +39,7 @@ impl Tasks {
 impl Task {
     fn poll(self: Arc<Self>) {
         let waker = Waker::from(Arc::clone(&self));
-        let mut future = self.future.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut future = self.future.lock();
         let done = future.as_mut().is_some_and(|f| f.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
         if done {
             *future = None;

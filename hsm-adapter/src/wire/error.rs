@@ -1,8 +1,8 @@
 //! [`HsmError`] on the wire.
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use tally_domain::ports::hsm::HsmError;
 
 /// Maximum number of interned operation names. This crate uses about fifty, so any beyond the limit are not ours.
@@ -63,7 +63,7 @@ impl From<WireError> for HsmError {
 
 /// Interns a name for the lifetime of the process, because [`HsmError`] holds only `'static` names.
 pub fn intern_name(text: &str) -> &'static str {
-    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut names = NAMES.lock();
     if let Some(existing) = names.get(text) {
         return existing;
     }

@@ -27,8 +27,8 @@ mod gcm;
 mod objects;
 
 use cryptoki_sys::*;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 static SESSIONS: Mutex<BTreeMap<CK_SESSION_HANDLE, Session>> = Mutex::new(BTreeMap::new());
 
@@ -96,7 +96,7 @@ pub fn function_table(real: &CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
 }
 
 fn in_session<T>(session: CK_SESSION_HANDLE, work: impl FnOnce(&mut Session) -> T) -> T {
-    work(SESSIONS.lock().unwrap_or_else(PoisonError::into_inner).entry(session).or_default())
+    work(SESSIONS.lock().entry(session).or_default())
 }
 
 /// Translates a session handle to the real handle.

@@ -2,11 +2,11 @@
 
 use crate::device::Device;
 use cryptoki_sys::{CK_RV, CK_SLOT_ID};
+use parking_lot::Mutex;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// The return code of every call while the rules file is invalid. It is a vendor-defined code that no module here
@@ -51,7 +51,7 @@ struct Rule {
 /// Returns the fault for this call, if any, and the version of the rules file. `has_output` is whether the call has
 /// output.
 pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
-    let mut rules = RULES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut rules = RULES.lock();
     let now = version();
     if rules.version != now {
         let text = file().and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
@@ -69,7 +69,7 @@ pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
 
 /// The device that the file named when it was last read.
 pub fn device() -> Option<Device> {
-    RULES.lock().unwrap_or_else(PoisonError::into_inner).device
+    RULES.lock().device
 }
 
 /// Blocks until the rules file differs from the version that requested the hang.

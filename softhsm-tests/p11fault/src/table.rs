@@ -3,8 +3,9 @@
 use crate::output::Output::{self, Attributes, Bytes, Fixed, Handle, Handles, Nothing};
 use crate::rules;
 use cryptoki_sys::*;
+use parking_lot::Mutex;
 use std::ffi::c_void;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 /// The real module, never unloaded: the host's threads may be inside it.
 static REAL: OnceLock<Option<Real>> = OnceLock::new();
@@ -79,7 +80,7 @@ unsafe fn through(function: &str, output: Output, call: impl FnOnce() -> CK_RV) 
     if let Some(slot) = fault.close_all
         && let Some(close) = real().and_then(|r| r.C_CloseAllSessions)
     {
-        let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = ONE_AT_A_TIME.lock();
         // SAFETY: takes a number only; a slot that does not exist is an error, which changes nothing here.
         unsafe { close(slot) };
     }
@@ -101,7 +102,7 @@ macro_rules! forwarded {
             unsafe extern "C" fn $name($($argument: $kind),*) -> CK_RV {
                 let call = || match behind().and_then(|r| r.$name) {
                     Some(function) => {
-                        let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+                        let _alone = ONE_AT_A_TIME.lock();
                         // SAFETY: the host's own arguments for this very function, as it gave them.
                         unsafe { function($($argument),*) }
                     }

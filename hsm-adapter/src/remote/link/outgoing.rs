@@ -2,13 +2,13 @@
 //! sends it.
 
 use crate::wire::{FRAME_MAX_BYTES, Frame};
+use parking_lot::{Condvar, Mutex};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::net::{SendFlags, send};
 use std::collections::VecDeque;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 /// Maximum size of the backlog: enough for one frame of any size and many ordinary ones. A process that leaves more
 /// unread is not working.
@@ -37,7 +37,7 @@ impl Outgoing {
 
     /// Sends a frame, or what fits of it, and leaves the rest to [`Outgoing::flush`]. Returns whether there was room.
     pub fn send(&self, id: u64, frame: Frame) -> bool {
-        let mut backlog = self.backlog();
+        let mut backlog = self.backlog.lock();
         if backlog.bytes + frame.len() > BACKLOG_MAX_BYTES {
             return false;
         }
@@ -52,7 +52,7 @@ impl Outgoing {
 
     /// Removes a frame if none of it has been sent, and returns whether it did.
     pub fn cancel(&self, id: u64) -> bool {
-        let mut backlog = self.backlog();
+        let mut backlog = self.backlog.lock();
         let found = backlog.frames.iter().position(|(waiting, _)| *waiting == id);
         let Some(at) = found.filter(|at| *at > 0 || backlog.sent_bytes == 0) else { return false };
         if let Some((_, frame)) = backlog.frames.remove(at) {
@@ -65,16 +65,16 @@ impl Outgoing {
     pub fn flush(&self) {
         loop {
             {
-                let mut backlog = self.backlog();
+                let mut backlog = self.backlog.lock();
                 while backlog.frames.is_empty() && !backlog.closed {
-                    backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
+                    self.changed.wait(&mut backlog);
                 }
                 if backlog.closed {
                     return;
                 }
             }
             match poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None) {
-                Ok(_) | Err(Errno::INTR) => drop(self.drain(&mut self.backlog())),
+                Ok(_) | Err(Errno::INTR) => drop(self.drain(&mut self.backlog.lock())),
                 Err(e) => {
                     tracing::error!(error = %e, "cannot wait for the PKCS#11 module's process");
                     return self.close();
@@ -91,7 +91,7 @@ impl Outgoing {
 
     /// Shuts down the socket, and drops the queued frames.
     pub fn close(&self) {
-        *self.backlog() = Backlog { closed: true, ..Backlog::default() };
+        *self.backlog.lock() = Backlog { closed: true, ..Backlog::default() };
         let _gone = self.socket.shutdown(Shutdown::Both);
         self.changed.notify_all();
     }
@@ -115,10 +115,6 @@ impl Outgoing {
             }
         }
         true
-    }
-
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,8 @@
 use super::super::RemoteConfig;
 use super::super::link::Link;
 use crate::health::unreachable_status;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, PinState};
 
@@ -47,7 +48,7 @@ impl ProcessState {
 
     /// The connection to the process that serves now.
     pub fn link(&self) -> Result<Arc<Link>, HsmError> {
-        match &self.state().availability {
+        match &self.state.lock().availability {
             Availability::Serving { link, .. } => Ok(Arc::clone(link)),
             Availability::Down { why, .. } => Err(HsmError::Down { detail: why.clone() }),
             Availability::PinRefused => Err(HsmError::PinRefused),
@@ -56,17 +57,17 @@ impl ProcessState {
 
     /// Notes that a process serves.
     pub fn set_serving(&self, link: &Arc<Link>, process: u32) {
-        self.state().availability = Availability::Serving { link: Arc::clone(link), process };
+        self.state.lock().availability = Availability::Serving { link: Arc::clone(link), process };
     }
 
     /// Notes that no process serves, and why.
     pub fn set_down(&self, why: String) {
-        self.state().availability = Availability::Down { why, restarting: false };
+        self.state.lock().availability = Availability::Down { why, restarting: false };
     }
 
     /// Notes that another process is about to be started.
     pub fn record_restart(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.restarts = state.restarts.saturating_add(1);
         if let Availability::Down { restarting, .. } = &mut state.availability {
             *restarting = true;
@@ -76,34 +77,35 @@ impl ProcessState {
     /// Records that the HSM rejected the PIN, so that no further process is started.
     pub fn set_pin_refused(&self) {
         tracing::error!("the HSM refused the PIN; it will not be retried");
-        self.state().availability = Availability::PinRefused;
+        self.state.lock().availability = Availability::PinRefused;
     }
 
     /// Requests shutdown, and wakes the supervisor.
     pub fn request_shutdown(&self) {
-        self.state().shutdown_requested = true;
+        self.state.lock().shutdown_requested = true;
         self.changed.notify_all();
     }
 
     /// Whether shutdown was requested.
     pub fn is_shutdown_requested(&self) -> bool {
-        self.state().shutdown_requested
+        self.state.lock().shutdown_requested
     }
 
     /// Waits for `time`, or until shutdown is requested. Returns whether shutdown was requested.
     pub fn wait_for_shutdown(&self, time: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(self.state(), time, |state| !state.shutdown_requested);
-        waited.unwrap_or_else(PoisonError::into_inner).0.shutdown_requested
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| !state.shutdown_requested, time);
+        state.shutdown_requested
     }
 
     /// Stores the status that a process has reported.
     pub fn record_status(&self, status: &HsmStatus) {
-        self.state().last = status.clone();
+        self.state.lock().last = status.clone();
     }
 
     /// The status for an operator: as the process has just reported it, or else as last known.
     pub fn status(&self, reported: Result<HsmStatus, HsmError>) -> HsmStatus {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let current = match reported {
             Ok(status) => {
                 state.last = status.clone();
@@ -127,9 +129,5 @@ impl ProcessState {
         };
         let process = if let Availability::Serving { process, .. } = state.availability { Some(process) } else { None };
         HsmStatus { isolation: Isolation::Process, process, restarts: state.restarts, ..current }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

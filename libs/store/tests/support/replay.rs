@@ -1,8 +1,9 @@
 //! Stores that are the owner among replicas, and whose statements run a second time at a follower.
 
+use parking_lot::Mutex;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tally_domain::ports::store::StoreError;
 use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
@@ -20,7 +21,7 @@ struct Entries(Arc<Mutex<Vec<Entry>>>);
 
 impl Journal for Entries {
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
-        self.0.lock().unwrap().push(entry.clone());
+        self.0.lock().push(entry.clone());
         Ok(())
     }
 
@@ -61,7 +62,7 @@ impl ReplayedDir {
             // This makes a LIMIT without an ORDER BY select different rows.
             c.pragma_update(None, "reverse_unordered_selects", true).unwrap();
         });
-        follower.apply_entries(&self.entries.0.lock().unwrap()).unwrap();
+        follower.apply_entries(&self.entries.0.lock()).unwrap();
         // The test may still have the store open.
         let written = rusqlite::Connection::open(self.path().join("node.db")).unwrap();
         written.backup("main", self.path().join("copy.db"), None::<fn(_)>).unwrap();
