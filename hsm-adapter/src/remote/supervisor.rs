@@ -128,9 +128,9 @@ fn supervise(
     drop(connected.send(Ok(identity.clone())));
     let (mut running, mut short_lived) = (first, 0);
     loop {
-        let was_stable = running.since.elapsed() >= STABLE_UPTIME;
-        let Some(why) = run_until_stopped(config, process_state, running) else { return };
-        short_lived = if was_stable { 0 } else { short_lived };
+        let since = running.since;
+        let run = || run_until_stopped(config, process_state, running);
+        let Some(why) = reset_backoff_if_stable(&mut short_lived, since + STABLE_UPTIME, run) else { return };
         running = loop {
             let wait = BACKOFF_INITIAL.saturating_mul(1 << short_lived.min(16)).min(BACKOFF_MAX);
             if process_state.wait_for_shutdown(with_jitter(wait, jitter())) {
@@ -151,6 +151,15 @@ fn supervise(
         process_state.set_serving(&running.link, running.process.id());
         tracing::info!("the HSM has recovered");
     }
+}
+
+/// Calls `run`, and resets the count of short-lived processes if it lasts until `stable_at`.
+fn reset_backoff_if_stable<T>(short_lived: &mut u32, stable_at: Instant, run: impl FnOnce() -> T) -> T {
+    let outcome = run();
+    if Instant::now() >= stable_at {
+        *short_lived = 0;
+    }
+    outcome
 }
 
 /// Supervises a process until it ends. Returns the reason for replacing it, or `None` if it should not be replaced.
@@ -302,4 +311,18 @@ fn poll_once<T>(pending: &mut Pending<T>) -> Poll<T> {
 /// A random number from 0 to 1. Not a secret.
 fn jitter() -> f64 {
     f64::from(RandomState::new().hash_one(Instant::now()) as u32) / f64::from(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_resets_only_after_a_process_has_run_long_enough() {
+        let (mut short_lived, uptime) = (8, Duration::from_millis(20));
+        reset_backoff_if_stable(&mut short_lived, Instant::now() + STABLE_UPTIME, || ());
+        assert_eq!(short_lived, 8);
+        reset_backoff_if_stable(&mut short_lived, Instant::now() + uptime, || std::thread::sleep(uptime));
+        assert_eq!(short_lived, 0);
+    }
 }
