@@ -11,6 +11,7 @@ use crate::profile::{GcmIv, UnwrapValueLen};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
+use std::cell::RefMut;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
@@ -32,12 +33,29 @@ const WRAPPED_BYTES: usize = 40;
 /// Test input, encrypted or authenticated to check that a key works. Not secret.
 const PROBE: &[u8] = b"tally/v1/vault-probe";
 
-/// The data keys that a session has unwrapped since the last request to discard them all. `forgotten` counts those
-/// requests.
-#[derive(Default)]
-pub struct StrictKeys {
+/// Handles of unwrapped data keys, by KEK-W and wrapped value.
+type Handles<H> = HashMap<(KekId, Vec<u8>), H>;
+
+/// The data keys that a session has unwrapped since the last request to discard them all.
+pub struct StrictKeys<H = ObjectHandle> {
     discard_count: u64,
-    handles: HashMap<(KekId, Vec<u8>), ObjectHandle>,
+    handles: Handles<H>,
+}
+
+impl<H> Default for StrictKeys<H> {
+    fn default() -> Self {
+        Self { discard_count: 0, handles: HashMap::new() }
+    }
+}
+
+impl<H> StrictKeys<H> {
+    /// Returns the handles that are still valid after `discard_count` requests to discard all keys.
+    fn valid(&mut self, discard_count: u64) -> &mut Handles<H> {
+        if self.discard_count != discard_count {
+            *self = Self { discard_count, handles: HashMap::new() };
+        }
+        &mut self.handles
+    }
 }
 
 impl WorkerSession {
@@ -173,7 +191,7 @@ impl WorkerSession {
             let _changing = self.lock_exclusive()?;
             self.evict_if_full()?;
             let handle = self.unwrap_data_key(key, &non_extractable_template())?;
-            self.strict.borrow_mut().handles.insert((key.kek, key.wrapped.clone()), handle);
+            self.strict_handles().insert((key.kek, key.wrapped.clone()), handle);
         }
         let _using = self.lock_shared()?;
         let gone = || Fault::session("C_UnwrapKey", "CKR_OBJECT_HANDLE_INVALID");
@@ -183,19 +201,21 @@ impl WorkerSession {
     /// Returns the handle of a data key, if this session has unwrapped it since the keys were last discarded. The
     /// caller must hold the object lock in either mode.
     fn strict_handle(&self, key: &StrictKey) -> Option<ObjectHandle> {
-        let mut strict = self.strict.borrow_mut();
+        self.strict_handles().get(&(key.kek, key.wrapped.clone())).copied()
+    }
+
+    /// The only access to the cache. Another session can discard all keys whenever the object lock is released, and the
+    /// HSM may then reuse their handles for other objects. The caller must hold the object lock in either mode.
+    fn strict_handles(&self) -> RefMut<'_, Handles<ObjectHandle>> {
         let discard_count = self.shared.discard_count.load(Ordering::SeqCst);
-        if strict.discard_count != discard_count {
-            *strict = StrictKeys { discard_count, handles: HashMap::new() };
-        }
-        strict.handles.get(&(key.kek, key.wrapped.clone())).copied()
+        RefMut::map(self.strict.borrow_mut(), |strict| strict.valid(discard_count))
     }
 
     /// Destroys the session's data keys if there are too many. The caller must hold the exclusive object lock.
     fn evict_if_full(&self) -> Result<(), Fault> {
-        let mut strict = self.strict.borrow_mut();
-        if strict.handles.len() >= STRICT_KEYS_MAX {
-            for (_, handle) in strict.handles.drain() {
+        let mut handles = self.strict_handles();
+        if handles.len() >= STRICT_KEYS_MAX {
+            for (_, handle) in handles.drain() {
                 self.session()?.destroy_object(handle)?;
             }
         }
@@ -333,4 +353,19 @@ fn check_row_count(rows: usize) -> Result<(), Fault> {
     }
     let what = format!("{rows} rows exceed the limit of {ROWS_MAX} per HSM call");
     Err(HsmError::Configuration { detail: what }.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discard_between_lookup_and_insert_drops_stale_handles_and_keeps_the_new_one() {
+        let mut cache = StrictKeys::<u64>::default();
+        cache.valid(0).insert((KekId([1; 16]), vec![1]), 7);
+        assert_eq!(cache.valid(0).len(), 1);
+        assert!(cache.valid(1).is_empty(), "eviction would destroy a stale handle");
+        cache.valid(1).insert((KekId([1; 16]), vec![2]), 8);
+        assert_eq!(cache.valid(1).values().collect::<Vec<_>>(), [&8]);
+    }
 }
