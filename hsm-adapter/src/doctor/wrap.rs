@@ -25,6 +25,13 @@ const KWP_WRAPPED: [u8; 32] = [
     0x53, 0x60, 0xd1, 0xae, 0x6a, 0x5f, 0x54, 0xf3, 0x73, 0xfa, 0x54, 0x3b, 0x6a,
 ];
 
+/// The RFC 5649 wrapping of [`KWP_DATA`] followed by four zeros. SoftHSM 2.6 pads a key to a multiple of 8 bytes first
+/// (its issue 726), which recovery tolerates.
+const KWP_WRAPPED_ZERO_PADDED: [u8; 32] = [
+    0xcf, 0x1e, 0x48, 0x53, 0x60, 0xe1, 0xa8, 0x12, 0x6f, 0x52, 0x4d, 0x01, 0x77, 0x16, 0x77, 0xf9, 0x40, 0x0e, 0xdb,
+    0x4d, 0x07, 0x4f, 0x14, 0x11, 0x69, 0x88, 0xd7, 0x1e, 0x15, 0x88, 0xe3, 0x67,
+];
+
 /// The mechanism number of AES-KWP in PKCS#11 3.0, and that of a PKCS#11 2.40 mechanism that some HSMs treat as
 /// AES-KWP.
 const KWP: u64 = 0x210b;
@@ -97,15 +104,21 @@ pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn kwp(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let (key, data) = (wrapping(target, &KWP_KEY)?, data(target)?);
     let standard = Mechanism::VendorDefined(standard_kwp());
-    let mut findings = Vec::new();
+    let (mut findings, mut recorded) = (Vec::new(), false);
     for (number, mechanism) in [(KWP, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
         let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
-        if result.is_ok() && findings.iter().all(|f: &Finding| f.verdict.is_failure()) {
+        if !recorded && result.as_deref().is_ok_and(is_kwp) {
+            recorded = true;
             target.record_capability("kwp_mechanism", number);
         }
         findings.push(kwp_finding(number, result).optional());
     }
     Ok(findings)
+}
+
+/// Whether the output is AES-KWP. Backups use the recorded mechanism, and `tally-recover` must unwrap them.
+fn is_kwp(wrapped: &[u8]) -> bool {
+    wrapped == KWP_WRAPPED || wrapped == KWP_WRAPPED_ZERO_PADDED
 }
 
 fn kwp_finding(number: u64, result: Result<Vec<u8>, Error>) -> Finding {
@@ -114,9 +127,23 @@ fn kwp_finding(number: u64, result: Result<Vec<u8>, Error>) -> Finding {
         Ok(bytes) => {
             let what =
                 format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
-            new_finding(Verdict::Differs, what)
-                .with_advice("nothing for a node: it does not use KWP for keys of odd length")
+            new_finding(Verdict::Differs, what).with_advice(if is_kwp(&bytes) {
+                "nothing: the HSM pads the key with zeros first, which recovery tolerates"
+            } else {
+                "do not set `kwp_mechanism` to this number: backups made with it may be unrecoverable"
+            })
         }
         Err(e) => new_finding(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rfc_5649_output_counts_as_kwp() {
+        assert!(is_kwp(&KWP_WRAPPED) && is_kwp(&KWP_WRAPPED_ZERO_PADDED));
+        assert!(!is_kwp(&[7; 32]) && !is_kwp(&[]));
     }
 }
