@@ -324,7 +324,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
 }
 
 pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
-    let (_first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = ready::<K>(dir);
     replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();
     let mut changed = sealed.clone();
@@ -349,8 +349,12 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     assert_eq!(second.extra_session().find_objects(&[]).unwrap().len(), before, "something was made on the standby");
     faults.clear();
     wait_until("the primary", || wait(pair.sign_identity(vec![])).is_ok());
-    // If a healthy primary lacks the KEK, the call does not fail over to the standby.
-    wait(pair.destroy_kek(kek(1))).unwrap();
+    // If a healthy primary lacks the KEK, the call does not fail over to the standby, which still has it.
+    drop(pair);
+    wait(connect_as(&first, Role::Primary).unwrap().destroy_kek(kek(1))).unwrap();
+    unwraps(&connect_as(&second, Role::Standby).unwrap(), 1, &sealed).unwrap();
+    let pair = HsmPair::connect(first.config(), second.config()).unwrap();
+    assert_eq!(wait(pair.status()).standby.unwrap().fault, None);
     let missing = unwraps(&pair, 1, &sealed);
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
 }
