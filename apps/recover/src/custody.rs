@@ -21,10 +21,10 @@ pub struct Custody {
     /// A file with a custodian's recovery share. Repeat it for each custodian.
     ///
     /// The command prompts at the terminal for any missing shares.
-    #[arg(long, value_name = "FILE")]
-    part: Vec<PathBuf>,
+    #[arg(long, alias = "part", value_name = "FILE")]
+    recovery_share: Vec<PathBuf>,
     #[command(flatten)]
-    tokens: HsmArgs,
+    hsms: HsmArgs,
     /// The recovery key's public file. Defaults to the copy next to the backups.
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Vec<PathBuf>,
@@ -34,11 +34,11 @@ pub struct Custody {
 #[derive(Debug, clap::Args)]
 pub struct HsmArgs {
     /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
-    #[arg(long, value_name = "FILE", requires_all = ["token", "pin_file"])]
+    #[arg(long, value_name = "FILE", requires_all = ["hsm_label", "pin_file"])]
     module: Vec<PathBuf>,
     /// The label of the PKCS#11 token.
-    #[arg(long, value_name = "LABEL", requires = "module")]
-    token: Vec<String>,
+    #[arg(long, alias = "token", value_name = "LABEL", requires = "module")]
+    hsm_label: Vec<String>,
     /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Vec<PathBuf>,
@@ -47,9 +47,9 @@ pub struct HsmArgs {
 impl HsmArgs {
     /// Logs in to each HSM.
     pub fn connect(&self) -> anyhow::Result<Vec<Rc<OfflineHsm>>> {
-        let same_count = self.module.len() == self.token.len() && self.token.len() == self.pin_file.len();
-        ensure!(same_count, "specify --module, --token and --pin-file once for each HSM");
-        let each = self.module.iter().zip(&self.token).zip(&self.pin_file);
+        let same_count = self.module.len() == self.hsm_label.len() && self.hsm_label.len() == self.pin_file.len();
+        ensure!(same_count, "specify --module, --hsm-label and --pin-file once for each HSM");
+        let each = self.module.iter().zip(&self.hsm_label).zip(&self.pin_file);
         each.map(|((module, label), pin)| Ok(Rc::new(OfflineHsm::connect(module, label, read_pin_file(pin)?)?)))
             .collect()
     }
@@ -87,16 +87,16 @@ impl Custody {
     /// belongs to.
     pub fn unlock_keys(&self, keys: &[(NodeName, RecoveryKey)]) -> anyhow::Result<Vec<Box<dyn Decryptor>>> {
         let mut shares_by_key: Vec<Vec<RecoveryShare>> = keys.iter().map(|_| Vec::new()).collect();
-        for file in &self.part {
-            let part = read_recovery_share(file)?;
+        for file in &self.recovery_share {
+            let share = read_recovery_share(file)?;
             // A recovery share that matches no key is checked against the first key, which produces the error.
-            let at = keys.iter().position(|(_, key)| part.belongs_to(key.id())).unwrap_or(0);
+            let at = keys.iter().position(|(_, key)| share.belongs_to(key.id())).unwrap_or(0);
             let ((_, key), recovery_shares) =
                 keys.get(at).zip(shares_by_key.get_mut(at)).context("there is no recovery key to unlock")?;
-            key.check_recovery_share(&part, recovery_shares).with_context(|| file.display().to_string())?;
-            recovery_shares.push(part);
+            key.check_recovery_share(&share, recovery_shares).with_context(|| file.display().to_string())?;
+            recovery_shares.push(share);
         }
-        let tokens = self.tokens.connect()?;
+        let tokens = self.hsms.connect()?;
         let each = keys.iter().zip(shares_by_key).map(|((node, key), recovery_shares)| {
             unlock(node, key, recovery_shares, &tokens).with_context(|| format!("the recovery key of {node}"))
         });
@@ -116,12 +116,12 @@ fn unlock(
         }
     }
     let Some(needed) = key.shares_needed() else {
-        bail!("the key is not in any of the specified HSMs: specify its HSM with --module, --token and --pin-file");
+        bail!("the key is not in any of the specified HSMs: specify its HSM with --module, --hsm-label and --pin-file");
     };
     while recovery_shares.len() < needed.into() && std::io::stdin().is_terminal() {
         let prompt = format!("Custodian {} of {needed} for {node}", recovery_shares.len() + 1);
-        let Some(part) = prompt_for_share(&prompt, key, &recovery_shares)? else { break };
-        recovery_shares.push(part);
+        let Some(share) = prompt_for_share(&prompt, key, &recovery_shares)? else { break };
+        recovery_shares.push(share);
     }
     Ok(Box::new(tally_recovery::unlock(key, &recovery_shares)?))
 }
@@ -146,14 +146,14 @@ pub fn prompt_for_share(
 ) -> anyhow::Result<Option<RecoveryShare>> {
     // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
-    let mut terminal =
-        terminal.context("no terminal is available for entering the recovery share: pass it in a file with --part")?;
+    let mut terminal = terminal
+        .context("no terminal is available for entering the recovery share: pass it in a file with --recovery-share")?;
     loop {
         write!(terminal, "{custodian}, type your recovery share on one line (or an empty line to cancel):\n> ")?;
         let mut buffer = Zeroizing::new(vec![0; RECOVERY_SHARE_FILE_MAX_BYTES]);
         let length = terminal.read(&mut buffer)?;
         let line = buffer.get(..length).unwrap_or_default().trim_ascii();
-        match RecoveryShare::parse(line).and_then(|part| key.check_recovery_share(&part, earlier).map(|()| part)) {
+        match RecoveryShare::parse(line).and_then(|share| key.check_recovery_share(&share, earlier).map(|()| share)) {
             Err(error) if !line.is_empty() => writeln!(terminal, "{error}")?,
             outcome => {
                 write!(terminal, "{CLEAR_SCREEN}")?;

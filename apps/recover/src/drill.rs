@@ -20,7 +20,7 @@ pub struct Drill {
     /// One node's backup directory, or a copy of it.
     ///
     /// The drill does not change any backup. It writes its receipt, drill.json, to this directory.
-    medium: PathBuf,
+    backup_dir: PathBuf,
     #[command(flatten)]
     custody: Custody,
     /// Also write the report to this file, as JSON.
@@ -69,7 +69,7 @@ impl Drill {
     /// success as the latest result.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.report.iter().try_for_each(|file| check_new(file))?;
-        let (backup_dir, mut report) = (BackupDir::at(&self.medium), Report::default());
+        let (backup_dir, mut report) = (BackupDir::at(&self.backup_dir), Report::default());
         let (owner, key) = check::owner(&backup_dir, &self.custody)?;
         let (earlier, read_error) =
             backup_dir.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));

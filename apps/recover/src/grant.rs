@@ -13,7 +13,7 @@ use tally_recovery::{Backup, Kind, Label, share};
 #[derive(Debug, clap::Args)]
 pub struct Grant {
     /// The lost node's backup directory, or a copy of it.
-    medium: PathBuf,
+    backup_dir: PathBuf,
     /// The request file, as written by `tallyd --restore-request` on the new machine.
     #[arg(long, value_name = "FILE")]
     request: PathBuf,
@@ -34,7 +34,7 @@ impl Grant {
     /// Creates the grant. A damaged file does not block the others, but causes a non-zero exit code.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         check_new(&self.out)?;
-        let (machine, backup_dir) = (tally_medium::read_key(&self.request)?, BackupDir::at(&self.medium));
+        let (machine, backup_dir) = (tally_medium::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
             id.eq_ignore_ascii_case(&machine.id().to_string()),

@@ -1,4 +1,4 @@
-//! `keygen` and `check-part`: the ceremony for one node's recovery key.
+//! `keygen` and `check-share`: the ceremony for one node's recovery key.
 
 use crate::custody::{HsmArgs, HsmRecoveryKey, prompt_for_share, read_recovery_share};
 use crate::output::{CommandOutput, check_new, progress};
@@ -24,13 +24,20 @@ pub struct Keygen {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// The number of custodians needed to decrypt backups.
-    #[arg(long, value_name = "M", required_unless_present = "module", conflicts_with = "module", requires = "part")]
-    needed: Option<u8>,
+    #[arg(
+        long,
+        alias = "needed",
+        value_name = "M",
+        required_unless_present = "module",
+        conflicts_with = "module",
+        requires = "recovery_share"
+    )]
+    threshold: Option<u8>,
     /// The file to write a custodian's recovery share to. Repeat it for each custodian.
-    #[arg(long, value_name = "FILE", conflicts_with = "module")]
-    part: Vec<PathBuf>,
+    #[arg(long, alias = "part", value_name = "FILE", conflicts_with = "module")]
+    recovery_share: Vec<PathBuf>,
     #[command(flatten)]
-    tokens: HsmArgs,
+    hsms: HsmArgs,
     /// Generate a 2048-bit key for development. Production nodes refuse such a key.
     #[arg(long)]
     development: bool,
@@ -39,18 +46,19 @@ pub struct Keygen {
 impl Keygen {
     /// Runs the ceremony. The key's file is written last, so that no node can use a key whose ceremony was interrupted.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
-        let files: BTreeSet<_> = self.part.iter().chain([&self.out]).collect();
+        let files: BTreeSet<_> = self.recovery_share.iter().chain([&self.out]).collect();
         ensure!(
-            files.len() == self.part.len() + 1,
-            "the same file is specified twice: use a different file for each --part and for --out"
+            files.len() == self.recovery_share.len() + 1,
+            "the same file is specified twice: use a different file for each --recovery-share and for --out"
         );
         files.into_iter().try_for_each(|file| check_new(file))?;
         let bits = if self.development { KeyBits::Development } else { KeyBits::Production };
         progress("generating the RSA key; this takes a few seconds, or minutes on an HSM");
-        let (key, custody_note) = match self.needed {
-            Some(needed) => {
-                (self.split(bits, needed)?, format!("any {needed} of {} recovery shares unlock it", self.part.len()))
-            }
+        let (key, custody_note) = match self.threshold {
+            Some(needed) => (
+                self.split(bits, needed)?,
+                format!("any {needed} of {} recovery shares unlock it", self.recovery_share.len()),
+            ),
             None => (self.generate_in_hsm(bits)?, "the HSM holds its private key".into()),
         };
         write_new(&self.out, key.to_pem().as_bytes())?;
@@ -65,22 +73,25 @@ impl Keygen {
              Give {out} to {node} as `key` under [recovery], and check that `tally recovery status` shows this id.",
             key.bits()
         );
-        let json = json!({ "ok": true, "node": node, "recovery_key": id.to_string(), "bits": key.bits(), "needed": self.needed });
+        let json = json!({
+            "ok": true, "node": node, "recovery_key": id.to_string(), "bits": key.bits(), "needed": self.threshold,
+        });
         Ok(CommandOutput { success: true, text, json })
     }
 
     fn split(&self, bits: KeyBits, needed: u8) -> anyhow::Result<RecoveryKey> {
-        let count = u8::try_from(self.part.len()).unwrap_or(u8::MAX);
+        let count = u8::try_from(self.recovery_share.len()).unwrap_or(u8::MAX);
         let (key, recovery_shares) =
             tally_recovery::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
-        for (part, file) in recovery_shares.iter().zip(&self.part) {
-            let (number, node, id) = (part.number(), &self.node, key.id());
+        for (share, file) in recovery_shares.iter().zip(&self.recovery_share) {
+            let (number, node, id) = (share.number(), &self.node, key.id());
             let title = format!(
                 "# Recovery share {number} of {count} for {node}; any {needed} decrypt its backups.\n# Recovery key {id}\n"
             );
-            write_new(file, &Zeroizing::new([title.as_bytes(), part.to_text()?.expose(), b"\n"].concat()))?;
+            write_new(file, &Zeroizing::new([title.as_bytes(), share.to_text()?.expose(), b"\n"].concat()))?;
         }
-        let recovery_shares = self.part.iter().map(|file| read_recovery_share(file)).collect::<Result<Vec<_>, _>>()?;
+        let recovery_shares =
+            self.recovery_share.iter().map(|file| read_recovery_share(file)).collect::<Result<Vec<_>, _>>()?;
         recovery_shares
             .windows(needed.into())
             .try_for_each(|subset| test_decryption(&key, &tally_recovery::unlock(&key, subset)?))?;
@@ -88,7 +99,7 @@ impl Keygen {
     }
 
     fn generate_in_hsm(&self, bits: KeyBits) -> anyhow::Result<RecoveryKey> {
-        let Ok([hsm]) = <[_; 1]>::try_from(self.tokens.connect()?) else { bail!("specify exactly one HSM") };
+        let Ok([hsm]) = <[_; 1]>::try_from(self.hsms.connect()?) else { bail!("specify exactly one HSM") };
         let key = RecoveryKey::from_components(&hsm.generate(bits as u64)?, &OfflineHsm::EXPONENT)?;
         test_decryption(&key, &HsmRecoveryKey(hsm, key.clone())).context("the HSM must support RSA-OAEP with SHA-1")?;
         Ok(key)
@@ -104,31 +115,31 @@ fn test_decryption(key: &RecoveryKey, decryptor: &dyn Decryptor) -> anyhow::Resu
     Ok(())
 }
 
-/// `tally-recover check-part`
+/// `tally-recover check-share`
 #[derive(Debug, clap::Args)]
-pub struct CheckPart {
+pub struct CheckShare {
     /// The recovery key's public file, as written by `tally-recover keygen`.
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
     /// A file with the recovery share. By default, the command prompts for the share at the terminal.
-    #[arg(long, value_name = "FILE")]
-    part: Option<PathBuf>,
+    #[arg(long, alias = "part", value_name = "FILE")]
+    recovery_share: Option<PathBuf>,
 }
 
-impl CheckPart {
+impl CheckShare {
     /// Checks the recovery share.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let key = read_key(&self.recovery_key)?;
-        let part = match &self.part {
+        let share = match &self.recovery_share {
             Some(file) => read_recovery_share(file)?,
             None => prompt_for_share("Custodian", &key, &[])?.context("no recovery share was entered")?,
         };
-        key.check_recovery_share(&part, &[])?;
-        let text = format!("yes: this is recovery share {} of recovery key {}", part.number(), key.id());
+        key.check_recovery_share(&share, &[])?;
+        let text = format!("yes: this is recovery share {} of recovery key {}", share.number(), key.id());
         Ok(CommandOutput {
             success: true,
             text,
-            json: json!({ "ok": true, "part": part.number(), "recovery_key": key.id().to_string() }),
+            json: json!({ "ok": true, "part": share.number(), "recovery_key": key.id().to_string() }),
         })
     }
 }

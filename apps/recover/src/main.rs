@@ -42,7 +42,8 @@ enum Command {
     /// Generate one node's recovery key, either split among custodians or stored in an HSM.
     Keygen(keygen::Keygen),
     /// Check one custodian's recovery share, such as a paper copy, without the other shares.
-    CheckPart(keygen::CheckPart),
+    #[command(alias = "check-part")]
+    CheckShare(keygen::CheckShare),
     /// Decrypt and verify one backup file. The result begins with `yes` or `no`.
     Verify(verify::Verify),
     /// Rehearse a recovery from one node's backup directory, without contacting a node.
@@ -75,7 +76,7 @@ fn run(command: Command) -> anyhow::Result<CommandOutput> {
     set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot prevent debuggers from attaching")?;
     match command {
         Command::Keygen(keygen) => keygen.run(),
-        Command::CheckPart(check) => check.run(),
+        Command::CheckShare(check) => check.run(),
         Command::Verify(verify) => Ok(verify.run()),
         Command::Drill(drill) => drill.run(),
         Command::Grant(grant) => grant.run(),
@@ -96,4 +97,27 @@ fn run(command: Command) -> anyhow::Result<CommandOutput> {
 fn now() -> UnixMillis {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_names_are_aliases() {
+        let parse = |line: &str| format!("{:?}", Args::try_parse_from(format!("x {line}").split(' ')).unwrap());
+        for (released, current) in [
+            ("check-part --recovery-key k --part a", "check-share --recovery-key k --recovery-share a"),
+            (
+                "keygen --node node-1 --out k --needed 2 --part a",
+                "keygen --node node-1 --out k --threshold 2 --recovery-share a",
+            ),
+            (
+                "drill d --part a --module m --token t --pin-file p",
+                "drill d --recovery-share a --module m --hsm-label t --pin-file p",
+            ),
+        ] {
+            assert_eq!(parse(released), parse(current));
+        }
+    }
 }
