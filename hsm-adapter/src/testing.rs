@@ -118,7 +118,7 @@ fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
         .args(args)
         .env(SOFTHSM_ENV, conf)
         .output()
-        .map_err(|_| config_error(MISSING.into()))?;
+        .map_err(|e| config_error(format!("{MISSING} (cannot run softhsm2-util: {e})")))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {

@@ -64,12 +64,8 @@ pub fn timing(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let wanted = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id.0.to_vec())];
     let find = target.time("C_FindObjects", |s| s.find_objects(&wanted))?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
-    let seal = target.time("C_Encrypt", |s| {
-        encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
-    })?;
-    let sign = target.time("C_Sign", |s| {
-        signing_keys::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
-    })?;
+    let seal = target.time("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]))?;
+    let sign = target.time("C_Sign", |s| signing_keys::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]))?;
     let [find, seal, sign] = [find, seal, sign].map(|took| took.as_micros());
     let what = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (medians)");
     Ok(vec![new_finding(Verdict::Ok, what)])

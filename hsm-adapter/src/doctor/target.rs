@@ -58,7 +58,11 @@ impl<'a> Target<'a> {
     }
 
     /// The median time of a call.
-    pub fn time<T>(&self, function: &str, work: impl Fn(&Session) -> Result<T, Error>) -> Result<Duration, Fault> {
+    pub fn time<T, E: Into<Fault>>(
+        &self,
+        function: &str,
+        work: impl Fn(&Session) -> Result<T, E>,
+    ) -> Result<Duration, Fault> {
         const SAMPLES: usize = 51;
         let mut durations = Vec::with_capacity(SAMPLES);
         for _ in 0..SAMPLES {

@@ -43,7 +43,7 @@ impl JournalKey {
         let sealed = self
             .cipher(&salt)
             .and_then(|key| key.seal_in_place_append_tag(nonce(), Aad::from(context), &mut plain).ok());
-        sealed.ok_or(ReplicaError::System { what: "cipher" })?;
+        sealed.ok_or_else(|| ReplicaError::System { what: "cipher".into() })?;
         plain.extend(salt);
         Ok(plain)
     }
@@ -67,7 +67,7 @@ fn nonce() -> Nonce {
 }
 
 fn fill(bytes: &mut [u8]) -> Result<(), ReplicaError> {
-    aws_lc_rs::rand::fill(bytes).map_err(|_| ReplicaError::System { what: "randomness" })
+    aws_lc_rs::rand::fill(bytes).map_err(|_| ReplicaError::System { what: "randomness".into() })
 }
 
 /// Returns a unique random ID.

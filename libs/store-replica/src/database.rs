@@ -239,7 +239,7 @@ impl Session {
     fn connect(&self) -> Result<Link, ReplicaError> {
         let Database { config, tls, durability } = &self.database;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = Driver(Some(runtime.map_err(|_| ReplicaError::System { what: "descriptors" })?));
+        let runtime = Driver(Some(runtime.map_err(|e| ReplicaError::System { what: format!("descriptors: {e}") })?));
         let warned = Arc::new(AtomicBool::new(false));
         let client = match tls {
             Some(tls) => runtime.wait(RESPONSE_TIMEOUT, connect(config, tls.clone(), warned.clone()))?,

@@ -74,7 +74,7 @@ pub enum ReplicaError {
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     #[error("a system resource is unavailable: {what}")]
-    System { what: &'static str },
+    System { what: String },
     #[error(transparent)]
     Store(#[from] StoreError),
 }

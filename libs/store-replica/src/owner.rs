@@ -87,7 +87,11 @@ impl Ownership {
         let (shared, thread_replica) = (state.clone(), replica.clone());
         let keeper =
             std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
-        Ok(Self { state, replica, keeper: Some(keeper.map_err(|_| ReplicaError::System { what: "thread" })?) })
+        Ok(Self {
+            state,
+            replica,
+            keeper: Some(keeper.map_err(|e| ReplicaError::System { what: format!("thread: {e}") })?),
+        })
     }
 
     pub(crate) fn term(&self) -> Term {

@@ -58,6 +58,8 @@ pub fn rows(c: &Connection, name: &KeyName) -> Result<Vec<EpochRow>, StoreError>
             "replaced" | "erased" => EpochState::Replaced { erased: state == "erased", query_until: until },
             _ => return Err(bad()),
         };
-        Ok(EpochRow { record: KeyRecord::from_bytes(&record).map_err(|_| bad())?, state })
+        let record =
+            KeyRecord::from_bytes(&record).map_err(|e| damaged(format!("table key_epoch: a row of {name}: {e}")))?;
+        Ok(EpochRow { record, state })
     })
 }

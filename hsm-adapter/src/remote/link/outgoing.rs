@@ -111,7 +111,10 @@ impl Outgoing {
                 Err(Errno::AGAIN) => return false,
                 // The process has exited. The reader thread notices and closes the connection, and the supervisor then
                 // fails the pending calls.
-                Err(_) => *backlog = Backlog { closed: true, ..Backlog::default() },
+                Err(error) => {
+                    tracing::debug!(%error, "cannot write to the PKCS#11 module's process");
+                    *backlog = Backlog { closed: true, ..Backlog::default() };
+                }
             }
         }
         true

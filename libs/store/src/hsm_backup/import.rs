@@ -9,7 +9,8 @@ use tally_domain::ports::store::tokens::VaultConflict;
 use tally_domain::{HsmKeyRecord, KeyName};
 
 pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> Result<(), StoreError> {
-    let record = HsmKeyRecord::from_bytes(&image.record).map_err(|_| damaged("the record of a key in a backup"))?;
+    let record = HsmKeyRecord::from_bytes(&image.record)
+        .map_err(|e| damaged(format!("the record of a key in a backup: {e}")))?;
     for v in &image.versions {
         let transfer = transfers.iter().find(|(id, _)| v.object == id.0).map(|(_, transfer)| transfer);
         let sql = "INSERT INTO kek_version (kek, number, id, check_value, transfer, state, destroy_at, made_at,
