@@ -2,7 +2,8 @@
 
 pub mod frames;
 
-use crate::config::{Config, Mode, Role, config_error};
+use crate::config::{Config, Mode, Role};
+use crate::fault::config_error;
 use crate::pin::read_pin_file;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -117,7 +118,7 @@ fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
         .args(args)
         .env(SOFTHSM_ENV, conf)
         .output()
-        .map_err(|_| config_error(MISSING.into()))?;
+        .map_err(|e| config_error(format!("{MISSING} (cannot run softhsm2-util: {e})")))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {

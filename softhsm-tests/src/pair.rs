@@ -7,8 +7,8 @@ use crate::process::{wait, wait_until};
 use cryptoki::mechanism::MechanismType;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
+use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
@@ -292,7 +292,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
                         let sealed = wait(pair.wrap(under(1), secret()));
                         match sealed.and_then(|sealed| unwraps(&pair, 1, &sealed)) {
                             Ok(()) => drop(done.fetch_add(1, Ordering::Relaxed)),
-                            Err(error) => lost.lock().unwrap().push(error),
+                            Err(error) => lost.lock().push(error),
                         }
                     }
                 });
@@ -310,7 +310,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
             more("work at the primary again");
             stop.store(true, Ordering::Relaxed);
         });
-        for error in lost.into_inner().unwrap() {
+        for error in lost.into_inner() {
             let started = matches!(error, HsmError::Deadline { started: true, .. });
             assert!(may_be_lost && started, "{fault}: {error}");
         }
@@ -324,7 +324,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
 }
 
 pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
-    let (_first, second, faults, pair) = ready::<K>(dir);
+    let (first, second, faults, pair) = ready::<K>(dir);
     replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();
     let mut changed = sealed.clone();
@@ -349,8 +349,12 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     assert_eq!(second.extra_session().find_objects(&[]).unwrap().len(), before, "something was made on the standby");
     faults.clear();
     wait_until("the primary", || wait(pair.sign_identity(vec![])).is_ok());
-    // If a healthy primary lacks the KEK, the call does not fail over to the standby.
-    wait(pair.destroy_kek(kek(1))).unwrap();
+    // If a healthy primary lacks the KEK, the call does not fail over to the standby, which still has it.
+    drop(pair);
+    wait(connect_as(&first, Role::Primary).unwrap().destroy_kek(kek(1))).unwrap();
+    unwraps(&connect_as(&second, Role::Standby).unwrap(), 1, &sealed).unwrap();
+    let pair = HsmPair::connect(first.config(), second.config()).unwrap();
+    assert_eq!(wait(pair.status()).standby.unwrap().fault, None);
     let missing = unwraps(&pair, 1, &sealed);
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
 }

@@ -2,6 +2,7 @@
 
 use super::examine::Event;
 use crate::fault::Fault;
+use crate::keys::signing_keys;
 use crate::templates::Templates;
 use cryptoki::context::Pkcs11;
 use cryptoki::error::Error;
@@ -57,7 +58,11 @@ impl<'a> Target<'a> {
     }
 
     /// The median time of a call.
-    pub fn time<T>(&self, function: &str, work: impl Fn(&Session) -> Result<T, Error>) -> Result<Duration, Fault> {
+    pub fn time<T, E: Into<Fault>>(
+        &self,
+        function: &str,
+        work: impl Fn(&Session) -> Result<T, E>,
+    ) -> Result<Duration, Fault> {
         const SAMPLES: usize = 51;
         let mut durations = Vec::with_capacity(SAMPLES);
         for _ in 0..SAMPLES {
@@ -72,7 +77,7 @@ impl<'a> Target<'a> {
     /// Probes which attributes the HSM accepts. If the probe fails, all are used, and the check `templates` reports
     /// why.
     pub fn templates(&self) -> Templates {
-        self.call("C_GenerateKeyPair", Templates::probe).ok().flatten().unwrap_or_default()
+        self.call("C_GenerateKeyPair", signing_keys::probe_templates).ok().flatten().unwrap_or_default()
     }
 
     /// Notes a capability.

@@ -7,7 +7,7 @@ use super::link::Link;
 use super::{GRACE, RemoteConfig};
 use crate::breaker::with_jitter;
 use crate::hsm::CONNECT_TIMEOUT;
-use crate::wire::{ProcessTask, Pulse, Request, WireResult};
+use crate::wire::{Liveness, ProcessTask, Request, WireResult};
 pub use process_state::ProcessState;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -64,10 +64,10 @@ enum StopReason {
 }
 
 /// Starts a process that does one thing and ends.
-pub fn run_once<T: WireResult>(config: &RemoteConfig, opening: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
+pub fn run_once<T: WireResult>(config: &RemoteConfig, task: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
     let (mut process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
-    let response = link.call("provisioning", timeout + GRACE, &config.hello(opening));
+    let response = link.call("provisioning", timeout + GRACE, &config.hello(task));
     match await_response(&link, response, || false) {
         Ok(done) => {
             link.shutdown_write();
@@ -128,9 +128,9 @@ fn supervise(
     drop(connected.send(Ok(identity.clone())));
     let (mut running, mut short_lived) = (first, 0);
     loop {
-        let was_stable = running.since.elapsed() >= STABLE_UPTIME;
-        let Some(why) = run_until_stopped(config, process_state, running) else { return };
-        short_lived = if was_stable { 0 } else { short_lived };
+        let since = running.since;
+        let run = || run_until_stopped(config, process_state, running);
+        let Some(why) = reset_backoff_if_stable(&mut short_lived, since + STABLE_UPTIME, run) else { return };
         running = loop {
             let wait = BACKOFF_INITIAL.saturating_mul(1 << short_lived.min(16)).min(BACKOFF_MAX);
             if process_state.wait_for_shutdown(with_jitter(wait, jitter())) {
@@ -151,6 +151,15 @@ fn supervise(
         process_state.set_serving(&running.link, running.process.id());
         tracing::info!("the HSM has recovered");
     }
+}
+
+/// Calls `run`, and resets the count of short-lived processes if it lasts until `stable_at`.
+fn reset_backoff_if_stable<T>(short_lived: &mut u32, stable_at: Instant, run: impl FnOnce() -> T) -> T {
+    let outcome = run();
+    if Instant::now() >= stable_at {
+        *short_lived = 0;
+    }
+    outcome
 }
 
 /// Supervises a process until it ends. Returns the reason for replacing it, or `None` if it should not be replaced.
@@ -188,7 +197,7 @@ fn run_until_stopped(config: &RemoteConfig, process_state: &ProcessState, runnin
 
 /// Monitors a running process.
 fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
-    let mut probe: Option<Pending<Result<Pulse, HsmError>>> = None;
+    let mut probe: Option<Pending<Result<Liveness, HsmError>>> = None;
     let mut next = Instant::now() + LIVENESS_INTERVAL;
     let mut last_poll = Instant::now();
     loop {
@@ -206,12 +215,12 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
         }
         match probe.as_mut().map(poll_once) {
             None if Instant::now() >= next => {
-                probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Pulse))
+                probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Liveness))
             }
-            Some(Poll::Ready(Ok(Pulse { stuck: false, .. }))) => {
+            Some(Poll::Ready(Ok(Liveness { stuck: false, .. }))) => {
                 (probe, next) = (None, Instant::now() + LIVENESS_INTERVAL);
             }
-            Some(Poll::Ready(Ok(Pulse { stuck: true, .. }))) => {
+            Some(Poll::Ready(Ok(Liveness { stuck: true, .. }))) => {
                 return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.
@@ -302,4 +311,18 @@ fn poll_once<T>(pending: &mut Pending<T>) -> Poll<T> {
 /// A random number from 0 to 1. Not a secret.
 fn jitter() -> f64 {
     f64::from(RandomState::new().hash_one(Instant::now()) as u32) / f64::from(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_resets_only_after_a_process_has_run_long_enough() {
+        let (mut short_lived, uptime) = (8, Duration::from_millis(20));
+        reset_backoff_if_stable(&mut short_lived, Instant::now() + STABLE_UPTIME, || ());
+        assert_eq!(short_lived, 8);
+        reset_backoff_if_stable(&mut short_lived, Instant::now() + uptime, || std::thread::sleep(uptime));
+        assert_eq!(short_lived, 0);
+    }
 }

@@ -2,14 +2,13 @@
 //! temporary AES key, the carrier. It then stores the result of unwrapping that same backup. This proves that the
 //! backup works, and the stored key is not extractable.
 
-use super::WorkerSession;
 use super::transfer::{RSA_EXPONENT, oaep};
-use crate::config::{Role, config_error};
-use crate::doctor::unlisted::without_parameters;
-use crate::fault::{Class, Fault};
-use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
+use super::{WorkerSession, seal};
+use crate::config::Role;
+use crate::fault::{Class, Fault, config_error};
+use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
-use crate::{seal, signing_keys};
+use crate::raw_mechanism::without_parameters;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
