@@ -1,7 +1,6 @@
 //! Determines which approvals are valid for a request, and whether they satisfy a rule (S-2.2 step 13).
 
 use crate::bundle::{APPROVALS_MAX, Approver, Bundle, DAY_MS, Quorum, missing};
-use crate::decide::ApprovalRequirement;
 use std::collections::BTreeSet;
 use tally_domain::approval::{Approval, BadApproval, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
@@ -23,7 +22,7 @@ pub struct ApprovalSubject<'a> {
     pub client: &'a ClientId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
-    /// Digest of the summary that this node displays to approvers, from [`crate::shown`].
+    /// Digest of the summary that this node displays to approvers, from [`crate::summary_digest`].
     pub summary_digest: Digest,
 }
 
@@ -205,4 +204,23 @@ impl Bundle {
 
 fn operates(bundle: &Bundle, approver: &ApproverName, client: &ClientId) -> bool {
     bundle.groups.approver(approver).is_some_and(|p| p.clients.contains(client))
+}
+
+/// The alternative ways to approve one part of a request, one per matching permit. The path with the fewest missing
+/// approvals comes first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ApprovalRequirement {
+    /// One of these paths is enough.
+    pub paths: Vec<ApprovalPath>,
+}
+
+/// A matching permit that is pending approval.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ApprovalPath {
+    /// The permit.
+    pub rule: String,
+    /// The approvals that it requires from each group.
+    pub needed: Vec<Quorum>,
+    /// The approvals that are still missing.
+    pub missing: Vec<Quorum>,
 }

@@ -3,8 +3,8 @@
 //! An invalid attestation is omitted from the context, so Cedar fails exactly where a rule reads it. Such a permit does
 //! not match, and such a forbid denies. Omitting an attestation therefore never helps the requester.
 
+use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, RiskProvider};
-use crate::rules::{Effect, Rule};
 use cedar_policy::{Context, Request, RestrictedExpression};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,7 @@
 //! The bundle: a handful of small files, loaded as a whole or refused as a whole.
 
 mod abi;
+mod accounts;
 mod address;
 mod admins;
 mod assets;
@@ -18,7 +19,9 @@ mod parse;
 mod quorums;
 mod risk_providers;
 mod roster;
+pub(crate) mod rules;
 mod signed;
+pub(crate) mod vocabulary;
 mod warnings;
 
 pub(crate) use abi::{Kind, Value};
@@ -50,15 +53,15 @@ pub use quorums::{APPROVALS_MAX, Quorum};
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
 pub use signed::{SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
 
-use crate::accounts::AccountIndex;
 use crate::error::BundleError;
-use crate::rules::{Effect, Rule, Rules};
-use crate::vocabulary::Vocabulary;
+use accounts::AccountIndex;
 use cedar_policy::Entities;
+use rules::{Effect, Rule, Rules};
 use std::collections::BTreeMap;
 use tally_domain::facts::{Allowance, Amount, AssetRef};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Edition, KeyName, LimitId};
+use vocabulary::Vocabulary;
 
 /// The zero address in the form that facts use. Nobody has its key.
 const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
@@ -268,4 +271,9 @@ impl Bundle {
             admins: self.admins.names().into_iter().map(str::to_owned).collect(),
         }
     }
+}
+
+/// The name of the test case file at this path, if it is one.
+pub(crate) fn case_file_name(path: &str) -> Option<String> {
+    valid_name(path.strip_prefix("tests/")?.strip_suffix(".case.toml")?)
 }

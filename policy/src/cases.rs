@@ -5,14 +5,14 @@ mod mutate;
 mod read;
 
 pub use mutate::{Threshold, untested_thresholds};
-pub(crate) use read::name_of;
 
 use crate::approvals::Approvals;
 use crate::attestations::Attestations;
 use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
-use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
+use crate::decide::{Decision, decide_approved};
 use crate::error::BundleError;
+use crate::request::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;

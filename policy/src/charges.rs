@@ -1,7 +1,7 @@
 //! Computes the exact amount that a request is charged on each matching velocity limit.
 
 use crate::bundle::{AssetAmount, Bundle, CALLS, Cap, GroupBy, Limit, ListEntry, Scope};
-use crate::decide::{DecisionRequest, PolicyAction};
+use crate::request::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
 use tally_domain::facts::{
     Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,

@@ -1,7 +1,7 @@
 //! Finds permits that implicitly let a client freeze, unfreeze or veto on behalf of other tenants.
 
 use crate::bundle::Bundle;
-use crate::rules::{Effect, Rule};
+use crate::bundle::rules::{Effect, Rule};
 use cedar_policy::{ActionConstraint, Policy, ResourceConstraint};
 use std::collections::BTreeSet;
 

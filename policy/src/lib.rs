@@ -22,7 +22,6 @@
 //! - a `permit` with `@approvals` permits only after the required approvals;
 //! - `decimal("1000")` is read as `decimal("1000.0")`, which Cedar demands.
 
-mod accounts;
 mod amount;
 mod approvals;
 mod attestations;
@@ -38,13 +37,17 @@ mod error;
 mod example;
 mod limit_summary;
 mod payouts;
-mod rules;
+mod request;
 mod summary;
 mod unsatisfiable;
-mod vocabulary;
 
-pub use approvals::{APPROVAL_VALIDITY_MAX_MS, ApprovalSubject, Approvals, InvalidApproval, check_approval};
+pub use approvals::{
+    APPROVAL_VALIDITY_MAX_MS, ApprovalPath, ApprovalRequirement, ApprovalSubject, Approvals, InvalidApproval,
+    check_approval,
+};
 pub use attestations::{Attestations, InvalidAttestation, MissingAttestation, UnjustifiedPermit};
+pub use bundle::rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
+pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, Quorum,
     SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS,
@@ -53,10 +56,7 @@ pub use bundle::{
 pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, Threshold, untested_thresholds};
 pub use charges::{OverLimit, buckets, charges, single_use_id};
-pub use decide::{
-    ApprovalPath, ApprovalRequirement, Decision, DecisionRequest, Denial, NEAR_MISSES_MAX, NearMiss, PolicyAction,
-    decide, decide_approved,
-};
+pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
     Change, Direction, RevokedRight, changes, is_restrictive, node_change, revokes_only_from, was_restrictive_in_0_1,
 };
@@ -66,9 +66,8 @@ pub use error::{BundleError, BundleVerifyError, Problem, SourceLocation};
 pub use example::EXAMPLE;
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, payouts};
-pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
+pub use request::{DecisionRequest, PolicyAction};
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, approval_text, approval_text_with, summary, summary_digest,
 };
 pub use unsatisfiable::UnsatisfiableQuorum;
-pub use vocabulary::SCHEMA;

@@ -11,7 +11,7 @@ pub use client_text::{ClientText, MESSAGE_DISPLAY_MAX_BYTES};
 
 use crate::attestations::VerifiedAttestations;
 use crate::bundle::Bundle;
-use crate::decide::{DecisionRequest, PolicyAction};
+use crate::request::{DecisionRequest, PolicyAction};
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{

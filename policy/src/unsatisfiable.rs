@@ -2,8 +2,8 @@
 //! other approvers remain.
 
 use crate::approvals::Approvals;
+use crate::bundle::rules::Rule;
 use crate::bundle::{Bundle, Quorum};
-use crate::rules::Rule;
 use cedar_policy::{EntityUid, Policy, PrincipalConstraint};
 use std::collections::BTreeSet;
 use tally_domain::{ApproverName, ClientId};

@@ -2,10 +2,11 @@
 //! applies to threshold keys, HSM keys and the cards of token domains alike. Every node computes all of it from the
 //! bytes that the client and the approvers signed (S-2.2 steps 13 and 14).
 
-use crate::admit::{VerifiedIntent, check_short_validity, permitting_rule};
 use crate::boot::BootIdentity;
 use crate::client_text::{client_text, explain_denial};
-use crate::request::Operation;
+use crate::denial::permitting_rule;
+use crate::intent::{VerifiedIntent, check_short_validity};
+use crate::operation::Operation;
 use std::cell::LazyCell;
 use tally_audit::event::{ApprovalPending, EventBody};
 use tally_domain::approval::Verdict;

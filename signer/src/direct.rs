@@ -10,11 +10,11 @@
 //!   ------------------ result ---------------->
 //! ```
 
-use crate::admit::Permit;
 use crate::host::Host;
 use crate::release::{self, UnreleasedPartial};
 use crate::reservations::{BadVote, Ballot};
 use crate::session::{Failure, SessionError};
+use crate::sign_permit::Permit;
 use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
@@ -113,11 +113,4 @@ pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result
     let ban = failure.ban();
     host.commit(failure.batch).await.inspect_err(|_| ban.into_iter().for_each(|ban| host.retry_ban_write(ban)))?;
     Ok(failure.refusal)
-}
-
-/// Concatenates two write batches.
-pub(crate) fn concat_batches(mut first: WriteBatch, second: WriteBatch) -> WriteBatch {
-    first.writes.extend(second.writes);
-    first.log_entries.extend(second.log_entries);
-    first
 }

@@ -1,55 +1,30 @@
 //! Evaluates an intent under a bundle without side effects, for simulation, explanation and replay. It uses the same
 //! decoders and decision logic as admission, but never creates a permit.
 
+pub use crate::key_view::KeyView;
+
 use crate::client_text::{client_text, explain_denial};
-use crate::request::Operation as _;
-use crate::reservations::exclusion_key;
+use crate::exclusion_key::exclusion_key;
+use crate::operation::Operation as _;
 use crate::retirement::RetirementRequest;
 use crate::shares::ChangeShares;
-use crate::{admit, tokens};
+use crate::{sign_permit, tokens};
 use std::collections::BTreeSet;
 use tally_chains::Decoded;
 use tally_domain::activation::VetoSpec;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
-use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::NamedBucket;
 use tally_domain::reservation::Claimant;
 use tally_domain::{
-    Action, Approval, ApproverName, Charge, Digest, Edition, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, KeySpec,
-    Material, Reason, Refusal, Scope, Tenant, UnixMillis,
+    Action, Approval, ApproverName, Charge, Digest, Edition, HsmKeySpec, Intent, KekSpec, KeySpec, Reason, Refusal,
+    Scope, UnixMillis,
 };
 use tally_policy::{
     APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
     approval_text_with, buckets, charges, check_approval, decide_approved,
 };
 use tally_tokenization::{DomainSpec, TokenCall};
-
-/// The key that an intent names, as far as it is known.
-#[derive(Debug, Clone, Copy)]
-pub enum KeyView<'a> {
-    /// The key is unknown.
-    None,
-    /// A threshold key.
-    Threshold(&'a KeyRecord),
-    /// A key in an HSM.
-    Hsm(&'a HsmKeyRecord),
-}
-
-impl<'a> KeyView<'a> {
-    /// The tenant that owns the key.
-    pub fn tenant(self) -> Option<&'a Tenant> {
-        match self {
-            Self::None => None,
-            Self::Threshold(record) => Some(&record.tenant),
-            Self::Hsm(record) => Some(&record.tenant),
-        }
-    }
-
-    fn is_domain(self) -> bool {
-        matches!(self, Self::Hsm(record) if matches!(record.material, Material::Tokens { .. }))
-    }
-}
 
 /// The approvals and rejections to decide with.
 #[derive(Debug, Clone, Copy)]
@@ -249,7 +224,7 @@ fn claimant(intent: &Intent, key: KeyView<'_>, bundle: &Bundle, charges: &[Charg
 fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
     match key {
         KeyView::None => None,
-        KeyView::Threshold(record) => admit::sender(record, intent),
+        KeyView::Threshold(record) => sign_permit::sender(record, intent),
         KeyView::Hsm(record) => record.public_key()?.secp256k1_compressed(),
     }
 }
@@ -261,9 +236,11 @@ fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
 pub fn decode_payload(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
     match key {
         KeyView::Threshold(record) if record.tenant == intent.tenant => {
-            admit::payload::for_threshold_key(edition, intent, record)
+            sign_permit::payload::for_threshold_key(edition, intent, record)
         }
-        KeyView::Hsm(record) if record.tenant == intent.tenant => admit::payload::for_hsm_key(edition, intent, record),
+        KeyView::Hsm(record) if record.tenant == intent.tenant => {
+            sign_permit::payload::for_hsm_key(edition, intent, record)
+        }
         KeyView::None | KeyView::Threshold(_) | KeyView::Hsm(_) => Err(Reason::KeyNotFound.into()),
     }
 }

@@ -4,22 +4,19 @@
 //! A freeze takes effect as soon as it is durable, even for running sessions. Every vote, release and completion checks
 //! for freezes in its own write batch ([`unless_frozen`]).
 
-mod ledger;
+pub use crate::freeze_ledger::{Freezes, SignedFreeze};
 
-pub use ledger::Freezes;
-
-use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
-use crate::request::{ClearedPermit, Operation, Permit};
+use crate::intent::{VerifiedIntent, check_bundle_version, check_times};
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit};
 use prost::Message as _;
 use tally_audit::event::EventBody;
-use tally_domain::boot::{BootCert, SignedMessage};
+use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
-use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, Freeze, FreezeId, FreezeName, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant,
-    UnixMillis,
+    Action, Freeze, FreezeId, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 
@@ -47,41 +44,6 @@ impl ClearedPermit<FreezeSpec> {
         let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };
         let message = freeze.sign(boot.key(), boot.cert());
         SignedFreeze { by: boot.node.clone(), freeze, message }
-    }
-}
-
-/// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
-#[derive(Debug, Clone)]
-pub struct SignedFreeze {
-    /// The node that imposed the freeze.
-    pub by: NodeName,
-    /// Its content.
-    pub freeze: Freeze,
-    /// The node's signed message.
-    pub message: SignedMessage,
-}
-
-impl SignedFreeze {
-    /// Whether the machine that imposed the freeze is no longer a member of the cluster.
-    pub fn is_former(&self, roster: &Roster) -> bool {
-        self.message.boot_cert.as_ref().is_some_and(|cert| BootCert::verify(cert, roster).is_err())
-    }
-
-    /// Its name: the node that made it, and its id.
-    pub fn name(&self) -> FreezeName {
-        FreezeName { by: self.by.clone(), id: self.freeze.id }
-    }
-
-    /// Returns the write batch that enforces and logs the freeze on this node.
-    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
-        let write = FreezeWrite::Put {
-            name: self.name(),
-            scope: self.freeze.scope.clone(),
-            message: self.message.encode_to_vec(),
-            at: now,
-        };
-        let entry = boot.log_entry(now, EventBody::Frozen { message: self.message.clone() });
-        WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
     }
 }
 

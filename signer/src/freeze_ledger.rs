@@ -1,10 +1,14 @@
 //! The freezes that a node knows, and the checks that enforce them.
 
-use super::SignedFreeze;
+use crate::boot::BootIdentity;
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
+use tally_audit::event::EventBody;
+use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::roster::Roster;
-use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
+use tally_domain::{Freeze, FreezeName, KeyName, NodeName, Reason, Refusal, Scope, UnixMillis};
 
 /// All freezes that a node knows. A lifted freeze stays lifted. Retirement acts like a permanent freeze, so retired
 /// keys are tracked here too.
@@ -119,5 +123,40 @@ impl Freezes {
     /// Notes that one freeze is lifted.
     pub fn note_lifted(&mut self, name: FreezeName) {
         self.known.insert(name, FreezeEntry::Lifted);
+    }
+}
+
+/// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
+#[derive(Debug, Clone)]
+pub struct SignedFreeze {
+    /// The node that imposed the freeze.
+    pub by: NodeName,
+    /// Its content.
+    pub freeze: Freeze,
+    /// The node's signed message.
+    pub message: SignedMessage,
+}
+
+impl SignedFreeze {
+    /// Whether the machine that imposed the freeze is no longer a member of the cluster.
+    pub fn is_former(&self, roster: &Roster) -> bool {
+        self.message.boot_cert.as_ref().is_some_and(|cert| BootCert::verify(cert, roster).is_err())
+    }
+
+    /// Its name: the node that made it, and its id.
+    pub fn name(&self) -> FreezeName {
+        FreezeName { by: self.by.clone(), id: self.freeze.id }
+    }
+
+    /// Returns the write batch that enforces and logs the freeze on this node.
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+        let write = FreezeWrite::Put {
+            name: self.name(),
+            scope: self.freeze.scope.clone(),
+            message: self.message.encode_to_vec(),
+            at: now,
+        };
+        let entry = boot.log_entry(now, EventBody::Frozen { message: self.message.clone() });
+        WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
     }
 }

@@ -2,13 +2,14 @@
 //! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with packets, a journal and a seed
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
-use crate::admit::{Permit, SignRequest, VerifiedIntent};
 use crate::boot::BootIdentity;
-use crate::freeze::Freezes;
-use crate::presign::Pool;
+use crate::freeze_ledger::Freezes;
+use crate::intent::VerifiedIntent;
+use crate::presign_pool::Pool;
 use crate::reservations::buckets::LimitBuckets;
 use crate::reservations::holds::Holds;
 use crate::session::{Failure, Members};
+use crate::sign_permit::{Permit, SignRequest};
 use rand_core::Rng;
 use std::sync::Arc;
 use tally_audit::event::Origin;

@@ -2,11 +2,12 @@
 //! majority of nodes registers the key's name. A node registers a name only once, so two keys with the same name are
 //! never both active.
 
-use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
-use crate::freeze::Freezes;
+use crate::freeze_ledger::Freezes;
 use crate::hsm_sign::check_is_home;
-use crate::request::{ClearedPermit, Operation, Permit};
+use crate::intent::{VerifiedIntent, check_bundle_version, check_times};
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit};
 use crate::tokens::{self, domain_facts};
 use crate::wrap;
 use prost::Message as _;

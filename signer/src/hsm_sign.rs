@@ -1,13 +1,16 @@
 //! Signing with a key in this node's HSM. This node alone runs the same admission checks, in the same order, as for a
 //! threshold key. A result is built only from a verified signature.
 
-use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::unless_rejected;
 use crate::boot::BootIdentity;
-use crate::freeze::{Freezes, unless_frozen};
-use crate::request::{ClearedPermit, Operation, Permit, complete};
-use crate::reservations::{self};
+use crate::exclusion_key::exclusion_key;
+use crate::freeze::unless_frozen;
+use crate::freeze_ledger::Freezes;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action};
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit, complete};
 use crate::result::{JobResult, SignResult, WireSignature};
+use crate::sign_permit::payload;
 use prost::Message as _;
 use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::Facts;
@@ -118,7 +121,7 @@ impl Operation for HsmSignRequest {
 
     fn exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || self.public_key.secp256k1_compressed();
-        reservations::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 

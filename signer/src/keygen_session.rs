@@ -5,6 +5,8 @@
 //! Hello -> Rounds -> (share sealed, durable as pending) -> Signing -> (certificate durable) -> done
 //! ```
 
+pub use crate::session::SealRequest;
+
 use crate::boot::BootIdentity;
 use crate::request::ClearedPermit;
 use crate::session::{Action, Failure, Members, PersistId, SessionError};
@@ -25,24 +27,6 @@ use tally_policy::Bundle;
 
 /// Maximum number of early messages buffered per member: one protocol round and its signed key record.
 const EARLY_MAX: usize = 3;
-
-/// A share for the driver to encrypt under a new key in this node's HSM.
-pub struct SealRequest {
-    /// The ID of the new share encryption key.
-    pub id: SealingKeyId,
-    /// The digest that the encrypted share is bound to.
-    pub aad: Digest,
-    /// The record that the share belongs to, for its backup.
-    pub record: KeyRecord,
-    /// The share.
-    pub share: SecretBytes,
-}
-
-impl std::fmt::Debug for SealRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SealRequest").field("id", &self.id).finish_non_exhaustive()
-    }
-}
 
 /// The inputs of a key generation.
 pub struct KeygenInputs {

@@ -20,12 +20,14 @@ pub use assemble::signer_set;
 pub use host::{Audience, LeaderHost};
 pub use voters::{NoVote, read_vote};
 
-use crate::admit::{self, Permit, VerifiedIntent};
-use crate::direct::concat_batches;
+use crate::admit;
+use crate::intent::VerifiedIntent;
 use crate::member::{admit_locally, check_still_active};
 use crate::recovery::RecoveryAction;
 use crate::reservations::{BudgetSearch, Partition};
 use crate::result;
+use crate::session::concat_batches;
+use crate::sign_permit::Permit;
 use direct::DirectAttempt;
 use rand_core::Rng as _;
 use recover::RecoveryState;
@@ -34,7 +36,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::ports::store::{AttemptState, Write, WriteBatch};
-use tally_domain::{Reason, Refusal};
+use tally_domain::{KeyName, NodeName, Reason, Refusal};
 
 /// Maximum number of tries when another leader of the same request is faster. A random pause separates the tries.
 const CONTENTION_TRIES_MAX: u32 = 8;
@@ -158,4 +160,9 @@ fn budget_search(host: &impl LeaderHost, permit: &Permit) -> BudgetSearch {
     let record = permit.subject().record();
     let number = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
     BudgetSearch::new(permit.charges()).starting_in(Partition { index: number, count: record.threshold.n() })
+}
+
+/// Whether a leader would sign with this peer now.
+pub(crate) fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool {
+    host.is_reachable(peer) && !host.is_syncing(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
 }

@@ -10,29 +10,37 @@
 //! return actions. Leader and member act through an interface ([`host`]). The node drives them with real components,
 //! and the simulator drives them from a seed.
 //!
-//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`reservations::ReservedPermit`]
-//! -> [`reservations::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step
-//! can create each type. Every other action, including signing in an HSM, follows [`admit::Opened`] ->
-//! [`request::Permit`] -> [`request::ClearedPermit`]. It starts only with [`reservations::Cleared`], the clearance of
-//! every limit that applies.
+//! Types enforce the order of signing steps: [`admit::VerifiedIntent`] -> [`admit::Permit`] ->
+//! [`reservations::ReservedPermit`] -> [`reservations::CertifiedVote`] -> [`release::UnreleasedPartial`] ->
+//! [`release::ReleasedPartial`]. Only the preceding step can create each type. Every other action, including signing in
+//! an HSM, follows [`admit::VerifiedIntent`] -> [`request::Permit`] -> [`request::ClearedPermit`]. It starts only with
+//! the [`reservations::Clearance`] of every limit that applies.
 
 pub mod admit;
 pub mod approval;
 pub mod boot;
 pub mod checks;
 mod client_text;
+mod denial;
 pub mod direct;
 pub mod evaluate;
+mod exclusion_key;
 pub mod fence;
 pub mod freeze;
+mod freeze_ledger;
 pub mod host;
 pub mod hsm_key;
 pub mod hsm_sign;
+mod intent;
 pub mod kek;
+mod kek_summary;
+mod key_view;
 pub mod keygen_session;
 pub mod lead;
 pub mod member;
+mod operation;
 pub mod presign;
+mod presign_pool;
 pub mod recovery;
 pub mod release;
 pub mod request;
@@ -41,6 +49,7 @@ pub mod result;
 pub mod retirement;
 pub mod session;
 pub mod shares;
+mod sign_permit;
 pub mod sign_session;
 pub mod state_sync;
 pub mod tokens;

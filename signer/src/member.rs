@@ -13,11 +13,13 @@ pub(crate) use report::own_reports;
 pub use report::{Reports, report};
 pub use vote::{PendingVote, VoteOutcome, begin_vote, vote};
 
-use crate::admit::{self, Permit, SignRequest, VerifiedIntent};
+use crate::admit;
 use crate::boot::BootIdentity;
 use crate::host::{Host, KeyWithState};
+use crate::intent::VerifiedIntent;
 use crate::recovery::proves_abandoned;
 use crate::result;
+use crate::sign_permit::{Permit, SignRequest};
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::WriteBatch;
 use tally_domain::roster::{NodeRole, Roster};

@@ -5,15 +5,14 @@
 //! generate -> request_presignatures -> join at each member -> session -> pool
 //! ```
 
-mod pool;
 mod session;
 
-pub use pool::{Pool, PoolLevel, PoolScope, RefillSlot};
+pub use crate::presign_pool::{Pool, PoolLevel, PoolScope, RefillSlot};
 pub use session::{PresignInputs, PresignSession};
 
 use crate::checks;
 use crate::host::{Host, SessionKey};
-use crate::lead::{LeaderHost, signer_set};
+use crate::lead::{LeaderHost, is_ready, signer_set};
 use crate::member::{check_signer, read_signer_set};
 use crate::session::{FailedSession, Members, SessionError};
 use crate::shares::check_epoch;
@@ -66,11 +65,6 @@ pub fn signing_key(host: &impl Host, name: &KeyName) -> Result<Arc<KeyRecord>, R
         return Err(Reason::KeyNotActive.into());
     }
     host.freezes().check(name).map(|()| record)
-}
-
-/// Whether a leader would sign with this peer now.
-pub fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool {
-    host.is_reachable(peer) && !host.is_syncing(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
 }
 
 /// Whether a leader would request presignatures from this peer now.

@@ -269,7 +269,7 @@ pub struct RefillSlot {
 
 impl RefillSlot {
     /// Adds the presignatures to the pool.
-    pub(super) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
+    pub(crate) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
         let (scope, mut state) = (&self.scope, self.pool.state());
         for _ in PER_LEADER_MAX..state.count_of(&scope.leader) + created.len() {
             let non_empty = state.queues_of(&scope.leader).filter(|queue| !queue.items.is_empty());

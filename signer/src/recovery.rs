@@ -6,7 +6,8 @@
 //! unreachable and no other has promised, the attempt is in doubt and no new one may start (G3, G4 in
 //! `docs/internals/requirements.md`).
 
-use crate::admit::{SignRequest, VerifiedIntent};
+use crate::intent::VerifiedIntent;
+use crate::sign_permit::SignRequest;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{RequestRow, RequestState};

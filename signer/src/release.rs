@@ -1,9 +1,9 @@
 //! Release of partial signatures. A partial is computed under a quorum certificate, made durable, and only then sent.
 //! If a request has several signatures, their partials are one value here, and one write releases them all.
 
-use crate::admit::SignRequest;
 use crate::boot::BootIdentity;
 use crate::reservations::CertifiedVote;
+use crate::sign_permit::SignRequest;
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;

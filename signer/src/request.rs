@@ -2,45 +2,19 @@
 //! records the outcome.
 //!
 //! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and
-//! evaluates the policy. Its write batches are built by methods of `Started<ItsType>`. No batch can therefore exist
+//! evaluates the policy. Its write batches are built by methods of `ClearedPermit<A>`. No batch can therefore exist
 //! without a policy permit and the clearance of every limit. Only threshold signing takes a different path after the
 //! decision: see [`crate::admit::Permit`].
 
-use crate::admit::VerifiedIntent;
+pub use crate::operation::Operation;
+
 use crate::approval::ApprovalQuery;
+use crate::intent::VerifiedIntent;
 use crate::reservations::{Clearance, HomeWork, decide_home, decide_home_with_approvals};
-use crate::wrap::FactsFromHome;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
 use tally_domain::{Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
-use tally_policy::{Bundle, PolicyAction};
-
-/// An action that a client asks for, as this node has decoded it.
-pub trait Operation {
-    /// Whether the request can be held pending approval. If not, a rule that needs approvals denies it.
-    const SUPPORTS_APPROVAL: bool = false;
-
-    /// The action and the facts that rules and limits see.
-    fn policy_action(&self) -> PolicyAction<'_>;
-
-    /// A readable summary of the request, for the audit log.
-    fn summary(&self, intent: &Intent, bundle: &Bundle) -> String;
-
-    /// The digest that names the work in votes on limits.
-    fn digest(&self, verified: &VerifiedIntent) -> Digest {
-        verified.digest()
-    }
-
-    /// Id of the effect that the work can cause only once, whichever request asks for it. Limits count it once.
-    fn exclusion_key(&self, _bundle: &Bundle) -> Option<Digest> {
-        None
-    }
-
-    /// The facts that voters on limits cannot read from the intent.
-    fn home_facts(&self) -> Option<FactsFromHome> {
-        None
-    }
-}
+use tally_policy::Bundle;
 
 /// The policy's permission for a request, with its charges on limits. Only the action's `admit_*` function returns one.
 #[derive(Debug)]

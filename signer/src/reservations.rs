@@ -10,12 +10,11 @@
 //! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other
 //! (`docs/adr/0009`). A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
 //!
-//! [`tally_domain::attach_reservations`] decides which reservations conflict. The store uses it too.
+//! [`tally_domain::reservation`] decides which reservations conflict. The store uses it too.
 
 pub mod ballot;
 pub mod buckets;
 pub mod budget;
-mod exclusion_key;
 pub mod holds;
 pub mod home;
 pub mod placement;
@@ -25,7 +24,6 @@ pub mod voter;
 pub(crate) use ballot::missing_voters;
 pub use ballot::{BadVote, Ballot, BallotError, CertifiedVote, SessionBinding, vote, vote_body};
 pub use budget::{BucketSearch, BucketView, FreeBudget};
-pub(crate) use exclusion_key::exclusion_key;
 pub(crate) use home::decide_home_with_approvals;
 pub use home::{CertifiedHomeWork, Clearance, HomeBallot, HomeReservation, HomeWork, decide_home};
 pub use placement::{BudgetExhausted, BudgetSearch, Partition};

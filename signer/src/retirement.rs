@@ -1,11 +1,12 @@
 //! Retirement and destruction of signing keys: a node's admission of the request, and its vote. A majority of votes
 //! forms the quorum certificate on which every node acts.
 
-use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
 use crate::boot::BootIdentity;
-use crate::evaluate::KeyView;
-use crate::freeze::Freezes;
-use crate::request::{ClearedPermit, Operation, Permit};
+use crate::freeze_ledger::Freezes;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times};
+use crate::key_view::KeyView;
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit};
 use crate::veto::while_bundle_active;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;

@@ -8,8 +8,10 @@ pub use end::{FailedSession, SessionExit, end};
 use std::collections::BTreeMap;
 use tally_audit::event::EventBody;
 use tally_domain::dsse::Envelope;
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::hsm::SealingKeyId;
 use tally_domain::ports::store::{BanRow, Write, WriteBatch};
-use tally_domain::{Digest, Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, RequestId, UnixMillis};
+use tally_domain::{Digest, Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, RequestId, SecretBytes, UnixMillis};
 use tally_mpc::Fault;
 
 use crate::boot::BootIdentity;
@@ -55,7 +57,7 @@ pub enum Action<R> {
         body: Vec<u8>,
     },
     /// Encrypt a share under a new key in this node's HSM, then report back.
-    Seal(Box<crate::keygen_session::SealRequest>),
+    Seal(Box<SealRequest>),
     /// The session has its result, and it is durable.
     Done(R),
 }
@@ -366,4 +368,29 @@ impl Members {
     pub(crate) fn broadcast<R>(&self, bytes: &[u8]) -> Vec<Action<R>> {
         self.others().map(|(_, n)| Action::Send { to: n.clone(), bytes: bytes.to_vec() }).collect()
     }
+}
+
+/// A share for the driver to encrypt under a new key in this node's HSM.
+pub struct SealRequest {
+    /// The ID of the new share encryption key.
+    pub id: SealingKeyId,
+    /// The digest that the encrypted share is bound to.
+    pub aad: Digest,
+    /// The record that the share belongs to, for its backup.
+    pub record: KeyRecord,
+    /// The share.
+    pub share: SecretBytes,
+}
+
+impl std::fmt::Debug for SealRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SealRequest").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// Concatenates two write batches.
+pub(crate) fn concat_batches(mut first: WriteBatch, second: WriteBatch) -> WriteBatch {
+    first.writes.extend(second.writes);
+    first.log_entries.extend(second.log_entries);
+    first
 }

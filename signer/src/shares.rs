@@ -10,10 +10,11 @@ pub mod plan;
 pub mod session;
 pub mod switch;
 
-use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
-use crate::evaluate::KeyView;
-use crate::freeze::Freezes;
-use crate::request::{Operation, Permit};
+use crate::freeze_ledger::Freezes;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times};
+use crate::key_view::KeyView;
+use crate::operation::Operation;
+use crate::request::Permit;
 use crate::retirement::threshold_key_facts;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams, join_names};

@@ -4,13 +4,15 @@
 //! No card number (PAN) is stored here. [`check_commitment`] checks the PAN sent alongside an intent against the
 //! intent's commitment. The vault does the rest.
 
-use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, check_times, expect_action};
 use crate::approval::{ApprovalQuery, unless_rejected};
 use crate::boot::BootIdentity;
-use crate::freeze::{Freezes, unless_frozen};
+use crate::freeze::unless_frozen;
+use crate::freeze_ledger::Freezes;
 use crate::hsm_sign::check_is_home;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times, check_times, expect_action};
 use crate::kek::request_ref;
-use crate::request::{ClearedPermit, Operation, Permit, complete};
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit, complete};
 use crate::veto::while_bundle_active;
 use tally_audit::event::{DomainChanged, EventBody, TokensUsed};
 use tally_domain::key::KeyState;

@@ -1,10 +1,11 @@
 //! Vetoes of policy bundles, and the guard against a bundle changing while a request runs. A single node can issue a
 //! veto that its policy permits.
 
-use crate::admit::VerifiedIntent;
 use crate::boot::BootIdentity;
 use crate::freeze::check_keyless;
-use crate::request::{ClearedPermit, Operation, Permit};
+use crate::intent::VerifiedIntent;
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit};
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleVeto, VetoSpec};

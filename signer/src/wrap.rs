@@ -7,17 +7,20 @@
 mod as_voter;
 mod outcome;
 
-pub use as_voter::{FactsFromHome, admit_wrap_as_voter};
+pub use crate::kek_summary::describe;
+pub use crate::operation::FactsFromHome;
+pub use as_voter::admit_wrap_as_voter;
 pub use outcome::{WrapInProgress, WrapOutcome};
 
-use crate::admit::{VerifiedIntent, expect_action};
+use crate::intent::{VerifiedIntent, expect_action};
 use crate::kek::{KekView, version_refusal};
-use crate::request::{ClearedPermit, Operation, Permit};
+use crate::operation::Operation;
+use crate::request::{ClearedPermit, Permit};
 use tally_domain::ports::hsm::SealParams;
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, SALT_BYTES, commitment};
 use tally_domain::{
-    ContentKind, Digest, EncryptionContext, Intent, KekChange, KekNumber, KekSpec, KekState, KekVersion, NodeName,
-    Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapFacts, WrapKind, WrapLabel, WrapSpec, WrappedKey,
+    Digest, EncryptionContext, Intent, KekNumber, KekState, KekVersion, NodeName, Reason, Refusal, SecretBytes,
+    UnixMillis, WrapCall, WrapFacts, WrapKind, WrapLabel, WrapSpec, WrappedKey,
 };
 use tally_policy::{Bundle, PolicyAction};
 
@@ -264,31 +267,4 @@ fn has_plaintext(call: &WrapCall) -> bool {
         WrapCall::Unwrap { .. } => true,
         WrapCall::Wrap { .. } | WrapCall::Rewrap { .. } => false,
     }
-}
-
-/// Describes an intent for a KEK in words, for the log; `None` for other intents.
-pub fn describe(intent: &Intent) -> Option<String> {
-    if intent.kind == ContentKind::KekSpec {
-        return Some(match KekSpec::from_bytes(&intent.content).ok()? {
-            KekSpec::Create { home } => format!("create a KEK in the HSM of {home}"),
-            KekSpec::Change(KekChange::Rotate) => "rotate".into(),
-            KekSpec::Change(change @ KekChange::Destroy(number, seconds)) => {
-                format!("{} version {number} after {seconds} s", change.as_str())
-            }
-            KekSpec::Change(change) => {
-                format!("{} version {}", change.as_str(), change.version().unwrap_or(KekNumber::FIRST))
-            }
-        });
-    }
-    if intent.kind != ContentKind::WrapSpec {
-        return None;
-    }
-    let WrapSpec { context, call } = WrapSpec::from_bytes(&intent.content).ok()?;
-    let what = match call {
-        WrapCall::GenerateDataKey { bytes, plaintext, .. } => {
-            format!("data key of {bytes} bytes{}", if plaintext { ", shown" } else { "" })
-        }
-        WrapCall::Wrap { .. } | WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => call.kind().as_str().into(),
-    };
-    Some(format!("{what} for {context}"))
 }

@@ -4,10 +4,10 @@
 //! rules must too. Some identifiers still cannot be compared, such as an account number with a BIC and the same number
 //! with a clearing number.
 
+use super::rules::Rules;
+use super::vocabulary::EXACT_FIELDS;
 use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
-use crate::decide::EXACT_FIELDS;
 use crate::error::{BundleError, Problem};
-use crate::rules::Rules;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Account, Agent, Edition};

@@ -2,10 +2,10 @@
 
 use super::address;
 use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::rules::canonical;
 use super::warnings::Warnings;
 use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
-use crate::rules::canonical;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
 use tally_domain::{Edition, Network};

@@ -1,18 +1,18 @@
 //! Loads a bundle from its files.
 
+use super::accounts::AccountIndex;
+use super::case_file_name;
 use super::console::{Console, PasskeyHolders};
 use super::header::{BundleSettings, Header};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
+use super::rules::{Definitions, Rules};
+use super::vocabulary::Vocabulary;
 use super::warnings::Warnings;
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
 use super::{CONSOLE, NETWORKS, Networks, RiskProviders, SOURCES, risk_providers};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, parse, roster};
-use crate::accounts::AccountIndex;
-use crate::cases;
 use crate::error::{BundleError, Problem};
-use crate::rules::{Definitions, Rules};
-use crate::vocabulary::Vocabulary;
 
 /// Loads the files under the header that admins signed, or under none.
 pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, BundleError> {
@@ -144,7 +144,7 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
     }
     let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS, SOURCES, CONSOLE];
     let named =
-        |path: &str| lists::name_of(path).or_else(|| cases::name_of(path)).or_else(|| abi::name_of(path)).is_some();
+        |path: &str| lists::name_of(path).or_else(|| case_file_name(path)).or_else(|| abi::name_of(path)).is_some();
     let is_known = |path: &str| fixed.contains(&path) || named(path);
     match files.keys().find(|path| !is_known(path)) {
         Some(unknown) if is_stray_file(unknown) => Err(BundleError::in_file(unknown, Problem::StrayFile)),

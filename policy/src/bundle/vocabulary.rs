@@ -15,7 +15,7 @@ use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONC
 use tally_domain::roster::Roster;
 
 /// The built-in Cedar schema for rules. A bundle extends it with the functions of its contracts.
-pub const SCHEMA: &str = include_str!("schema.cedarschema");
+pub const SCHEMA: &str = include_str!("../schema.cedarschema");
 
 /// Marks the start of the non-signing actions in the schema. They get no attestations, above all so that no risk
 /// provider can block a freeze.
@@ -181,3 +181,17 @@ impl Vocabulary {
 fn uid(kind: &EntityTypeName, id: &str) -> EntityUid {
     EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
 }
+
+/// The exact integer and transaction-wide fields of `context.tx`. Nodes of the first release do not know them.
+pub(crate) const EXACT_FIELDS: [&str; 10] = [
+    "units",
+    "total_units",
+    "fee_units",
+    "fee_rate",
+    "change_units",
+    "inputs",
+    "payees",
+    "lock_time",
+    "memo",
+    "durable",
+];

@@ -2,9 +2,9 @@
 //! step up and one step down, and all cases are run again.
 
 use super::Case;
+use crate::bundle::rules::rule_numbers;
 use crate::bundle::{Bundle, Files, LIMITS, POLICY, file_text, limit_numbers};
 use crate::error::{BundleError, SourceLocation};
-use crate::rules::rule_numbers;
 use std::ops::Range;
 
 /// A threshold in the policy, and a different value with which all cases still pass.

@@ -8,8 +8,8 @@ mod spend;
 use super::{Case, CaseAction, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
 use crate::bundle::{
-    ACCOUNT_FORM, Bundle, Cap, Files, NAME_FORM, Source, Warnings, exact_units, file_text, read_address, read_toml,
-    valid_name,
+    ACCOUNT_FORM, Bundle, Cap, Files, NAME_FORM, Source, Warnings, case_file_name, exact_units, file_text,
+    read_address, read_toml,
 };
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,11 +28,6 @@ use toml::value::Datetime;
 const AMOUNT_FORM: &str =
     "whole units in quotes, such as \"1_000\" or \"0.5\", with no more decimals than the asset has";
 const TIME_FORM: &str = "a UTC timestamp without quotes, such as 2026-11-21T12:00:00Z";
-
-/// The name of the cases in the file of this path.
-pub(crate) fn name_of(path: &str) -> Option<String> {
-    valid_name(path.strip_prefix("tests/")?.strip_suffix(".case.toml")?)
-}
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -126,7 +121,7 @@ struct KeyToml {
 /// All cases of all files.
 pub(super) fn all(bundle: &Bundle, files: &Files) -> Result<Vec<Case>, BundleError> {
     let mut cases = Vec::new();
-    for path in files.keys().filter(|path| name_of(path).is_some()) {
+    for path in files.keys().filter(|path| case_file_name(path).is_some()) {
         let text = file_text(files, path)?;
         let rows: CasesToml = read_toml(path, text)?;
         let reader = Reader { bundle, source: Source { file: path, text } };

@@ -2,22 +2,9 @@
 //! which is a resolution of 10,000 satoshis.
 
 use super::{Fields, text};
+use crate::bundle::vocabulary::EXACT_FIELDS;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::Amount;
-
-/// The fields of `context.tx` that this adds. Nodes of the first release do not know them.
-pub(crate) const FIELDS: [&str; 10] = [
-    "units",
-    "total_units",
-    "fee_units",
-    "fee_rate",
-    "change_units",
-    "inputs",
-    "payees",
-    "lock_time",
-    "memo",
-    "durable",
-];
 
 /// Facts about the whole transaction that contains a movement.
 pub(super) struct ExactFields<'a> {
@@ -41,7 +28,7 @@ impl ExactFields<'_> {
         Self { total, fee, fee_rate: 0, change: 0.into(), inputs: 0, payees, lock_time: 0, memos: &[], durable: false }
     }
 
-    /// The fields for a movement of this amount, in the order of [`FIELDS`].
+    /// The fields for a movement of this amount, in the order of [`EXACT_FIELDS`].
     pub(super) fn fields(&self, amount: &Amount) -> Fields {
         let long = RestrictedExpression::new_long;
         let count = |n: usize| long(n.try_into().unwrap_or(i64::MAX));
@@ -57,7 +44,7 @@ impl ExactFields<'_> {
             text(&self.memos.join("\n")),
             RestrictedExpression::new_bool(self.durable),
         ];
-        FIELDS.into_iter().map(String::from).zip(values).collect()
+        EXACT_FIELDS.into_iter().map(String::from).zip(values).collect()
     }
 }
 

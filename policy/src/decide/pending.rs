@@ -1,29 +1,10 @@
 //! Handles permits that require approval, and combines the decisions for a request with several parts.
 
 use super::{Decision, Denial, Evaluator, deny_with_error};
-use crate::bundle::Quorum;
-use crate::rules::Rule;
+use crate::approvals::{ApprovalPath, ApprovalRequirement};
+use crate::bundle::rules::Rule;
 use std::collections::BTreeSet;
 use tally_domain::Reason;
-
-/// The alternative ways to approve one part of a request, one per matching permit. The path with the fewest missing
-/// approvals comes first.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ApprovalRequirement {
-    /// One of these paths is enough.
-    pub paths: Vec<ApprovalPath>,
-}
-
-/// A matching permit that is pending approval.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ApprovalPath {
-    /// The permit.
-    pub rule: String,
-    /// The approvals that it requires from each group.
-    pub needed: Vec<Quorum>,
-    /// The approvals that are still missing.
-    pub missing: Vec<Quorum>,
-}
 
 impl Evaluator<'_> {
     /// Chooses among the matching permits: the first in the file that needs no approval, or else the first that has

@@ -2,7 +2,7 @@
 //! entry can only deny more.
 
 use super::static_match::can_fail;
-use crate::rules::{Effect, Rule};
+use crate::bundle::rules::{Effect, Rule};
 use serde_json::Value;
 
 /// A list of `lists/`, or a group of clients.

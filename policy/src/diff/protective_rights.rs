@@ -6,7 +6,7 @@
 use super::name_use::SetName;
 use super::static_match::{Holds, rule_matches};
 use crate::bundle::Bundle;
-use crate::rules::{Effect, Rule};
+use crate::bundle::rules::{Effect, Rule};
 use std::collections::BTreeSet;
 use tally_domain::ClientId;
 use tally_domain::roster::RosterClient;

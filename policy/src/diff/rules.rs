@@ -3,8 +3,8 @@
 use super::protective_rights::ProtectiveRights;
 use super::static_match::can_fail;
 use super::{Change, Direction};
+use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, POLICY, Quorum};
-use crate::rules::{Effect, Rule};
 use std::collections::BTreeSet;
 use tally_domain::ClientId;
 

@@ -1,7 +1,7 @@
 //! Determines statically, from a rule's Cedar JSON, whether it matches a client's requests for an action. The client,
 //! its groups and the action are known. The request's facts are unknown and may have any value.
 
-use crate::rules::Rule;
+use crate::bundle::rules::Rule;
 use serde_json::Value;
 use tally_domain::roster::RosterClient;
 

@@ -1,14 +1,14 @@
 //! Chooses the signer set S: picks peers, proposes to them, and dismisses those that agreed if another one refuses.
 
-use super::LeaderHost;
 use super::attempt::AttemptError;
-use crate::admit::Permit;
+use super::{LeaderHost, is_ready};
 use crate::checks;
 use crate::host::SessionKey;
 use crate::member::{Proposal, ProposalResponse, ProposedPresignature};
-use crate::presign::{self, PoolScope};
+use crate::presign_pool::PoolScope;
 use crate::reservations::BudgetSearch;
 use crate::session::{Members, SessionError};
+use crate::sign_permit::Permit;
 use rand_core::Rng as _;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
@@ -66,9 +66,7 @@ fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusion
 fn from_pool(host: &impl LeaderHost, permit: &Permit, exclusions: &Exclusions) -> Option<(Presigned, Vec<NodeName>)> {
     let record = permit.subject().record();
     let usable = |peer: &NodeName| {
-        !exclusions.excluded.contains(peer)
-            && !exclusions.suspects.contains(peer)
-            && presign::is_ready(host, &record.name, peer)
+        !exclusions.excluded.contains(peer) && !exclusions.suspects.contains(peer) && is_ready(host, &record.name, peer)
     };
     (permit.subject().jobs().count() == 1).then(|| host.pool().take_own(record, host.now(), usable))?
 }

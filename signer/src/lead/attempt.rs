@@ -2,12 +2,12 @@
 
 use super::assemble::{AssembledSigners, AttemptParams, Exclusions, assemble};
 use super::{LeaderHost, voters};
-use crate::admit::Permit;
 use crate::checks;
 use crate::reservations::buckets::{self, ReserveOutcome};
 use crate::reservations::{BudgetExhausted, BudgetSearch, attach_reservations};
 use crate::result::SignResult;
 use crate::session::FailedSession;
+use crate::sign_permit::Permit;
 use crate::sign_session::SignInputs;
 use tally_audit::event::Origin;
 use tally_domain::ports::store::WriteBatch;

@@ -1,15 +1,15 @@
 //! The leader's side of a [signature in one call](crate::direct).
 
 use super::attempt::AttemptError;
-use super::{LeaderHost, signer_set};
-use crate::admit::Permit;
-use crate::direct::{DirectVote, Reply, STAGE, concat_batches, record_failure};
+use super::{LeaderHost, is_ready, signer_set};
+use crate::direct::{DirectVote, Reply, STAGE, record_failure};
 use crate::freeze::unless_frozen;
 use crate::member::{Proposal, ProposalResponse, ProposedPresignature};
-use crate::presign::{self, PoolScope};
+use crate::presign_pool::PoolScope;
 use crate::reservations::attach_reservations;
 use crate::result::{self, SignResult};
-use crate::session::{FailedSession, SessionError};
+use crate::session::{FailedSession, SessionError, concat_batches};
+use crate::sign_permit::Permit;
 use crate::sign_session::{SignInputs, failure};
 use prost::Message as _;
 use tally_domain::ports::store::WriteBatch;
@@ -26,8 +26,7 @@ pub(super) struct DirectAttempt {
 /// caller commits the write batch together with the permit.
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(DirectAttempt, WriteBatch)> {
     let record = permit.subject().record();
-    let (presigned, peers) =
-        host.pool().take_own(record, host.now(), |peer| presign::is_ready(host, &record.name, peer))?;
+    let (presigned, peers) = host.pool().take_own(record, host.now(), |peer| is_ready(host, &record.name, peer))?;
     // Errors are dropped here, because the session path hits them again and reports them.
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;

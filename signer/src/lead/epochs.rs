@@ -1,8 +1,8 @@
 //! Ensures that a request ID has only one signature, even when the key's shares change.
 
 use super::LeaderHost;
-use crate::admit::SignRequest;
 use crate::member::Reports;
+use crate::sign_permit::SignRequest;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::join_names;
 use tally_domain::{NodeName, Reason, Refusal};

@@ -1,11 +1,12 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
-use crate::admit::{Permit, SignRequest, VerifiedIntent};
 use crate::host::{Host, SessionKey};
+use crate::intent::VerifiedIntent;
 use crate::member::{Proposal, ProposalResponse, Reports};
 use crate::reservations::BudgetSearch;
 use crate::result::SignResult;
 use crate::session::FailedSession;
+use crate::sign_permit::{Permit, SignRequest};
 use crate::sign_session::SignInputs;
 use std::time::Duration;
 use tally_audit::event::Origin;

@@ -2,11 +2,13 @@
 
 use super::epochs::{check_former_holders, in_any_epoch};
 use super::{Audience, LeaderHost};
-use crate::admit::{self, SignRequest, VerifiedIntent};
+use crate::admit;
 use crate::freeze::unless_frozen;
+use crate::intent::VerifiedIntent;
 use crate::member::own_reports;
 use crate::recovery::{AttemptOutcome, AttemptReport, RecoveryAction, next_action};
 use crate::result::{SignResult, check, complete_batch};
+use crate::sign_permit::SignRequest;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::ports::store::AttemptState;

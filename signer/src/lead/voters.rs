@@ -2,9 +2,9 @@
 //! their answers.
 
 use super::LeaderHost;
-use crate::admit::Permit;
 use crate::member::VoteOutcome;
 use crate::reservations::BucketConflict;
+use crate::sign_permit::Permit;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;

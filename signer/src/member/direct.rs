@@ -1,9 +1,9 @@
 //! The member's side of a [signature in one call](crate::direct).
 
 use super::check_still_active;
-use crate::direct::{DirectVote, Offer, Reply, concat_batches, is_eligible, record_failure};
+use crate::direct::{DirectVote, Offer, Reply, is_eligible, record_failure};
 use crate::host::Host;
-use crate::session::SessionError;
+use crate::session::{SessionError, concat_batches};
 use crate::sign_session::{SignInputs, failure};
 use tally_audit::event::Origin;
 use tally_domain::{Reason, Refusal};

@@ -1,15 +1,16 @@
 //! Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
 
 use super::{admit_locally, check_inherited_attempts, check_still_active, direct};
-use crate::admit::{SignRequest, VerifiedIntent};
 use crate::checks;
 use crate::direct::{Offer, Reply};
 use crate::host::{Host, SessionKey};
-use crate::presign::PoolScope;
+use crate::intent::VerifiedIntent;
+use crate::presign_pool::PoolScope;
 use crate::recovery::proves_abandoned;
 use crate::reservations::holds::Hold;
 use crate::reservations::{BucketConflict, attach_reservations, buckets};
 use crate::session::Members;
+use crate::sign_permit::SignRequest;
 use crate::sign_session::SignInputs;
 use std::collections::BTreeMap;
 use tally_audit::event::Origin;
@@ -74,7 +75,7 @@ pub struct JoinedSession<H: Host> {
 }
 
 /// Answers a proposal. Before verifying the intent, the caller must run [`check_signer`](super::check_signer),
-/// [`check_same_bundle`](super::check_same_bundle) and [`check_attempt_number`](super::check_possible).
+/// [`check_same_bundle`](super::check_same_bundle) and [`check_attempt_number`](super::check_attempt_number).
 ///
 /// # Errors
 /// A [`Refusal`].

@@ -1,7 +1,7 @@
 //! Reports this node's attempts at a request to a leader that recovers.
 
-use crate::admit::VerifiedIntent;
 use crate::host::Host;
+use crate::intent::VerifiedIntent;
 use crate::recovery::{AttemptOutcome, AttemptReport};
 use crate::sign_session::abandon_batch;
 use prost::Message as _;

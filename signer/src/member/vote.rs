@@ -1,10 +1,10 @@
 //! Answers a leader that asks this node to vote on a limit without taking part in the signature.
 
 use super::{admit_locally, check_attempt_number};
-use crate::admit::VerifiedIntent;
 use crate::approval::unless_rejected;
 use crate::freeze::unless_frozen;
 use crate::host::{Host, KeyWithState};
+use crate::intent::VerifiedIntent;
 use crate::reservations::{BucketConflict, buckets, check_vote_request};
 use tally_audit::event::Origin;
 use tally_domain::boot::SignedMessage;

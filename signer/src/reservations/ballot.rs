@@ -4,10 +4,10 @@
 use crate::approval;
 use crate::boot::BootIdentity;
 use crate::reservations::voter::ReservedPermit;
-use crate::result::key_ids_match;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::event::EventBody;
-use tally_domain::boot::{BadSignedMessage, SignedMessage};
+use tally_domain::boot::{BadSignedMessage, BootCert, SignedMessage};
+use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
@@ -259,4 +259,18 @@ fn verify_vote(vote: &SignedMessage, roster: &Roster) -> Result<(NodeName, VoteB
         return Err(BadVote::KeyIdMismatch);
     }
     Ok((cert.node, VoteBody::from_bytes(bytes)?))
+}
+
+/// Whether the key IDs in a signed message's envelopes name the keys that signed. No signature covers these IDs, but a
+/// result contains votes and is compared byte for byte. With a wrong ID, members would store different results for one
+/// request.
+pub(crate) fn key_ids_match(message: &SignedMessage, roster: &Roster) -> bool {
+    let signed_by = |envelope: &Envelope, key: &VerifyingKey| {
+        let name = key.to_string();
+        envelope.signatures.iter().all(|s| s.key_id == name)
+    };
+    let (Some(signed), Some(cert)) = (&message.signed, &message.boot_cert) else { return false };
+    BootCert::verify(cert, roster).is_ok_and(|boot| {
+        signed_by(signed, &boot.boot_key) && roster.node(&boot.node).is_some_and(|node| signed_by(cert, &node.identity))
+    })
 }

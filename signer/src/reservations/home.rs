@@ -7,9 +7,10 @@
 //! All work that a home node does for a client goes through [`decide_home`], and starts only with the resulting
 //! [`Clearance`].
 
-use crate::admit::{VerifiedIntent, permitting_rule};
 use crate::approval::{self, ApprovalQuery, PermittedBy};
 use crate::boot::BootIdentity;
+use crate::denial::permitting_rule;
+use crate::intent::VerifiedIntent;
 use crate::reservations::ballot::{BadVote, Ballot, BallotError, reservation_write, vote};
 use crate::reservations::voter::{ReservationError, check};
 use prost::Message as _;

@@ -1,5 +1,5 @@
 //! Chooses the ranges of a limit bucket that a leader asks to reserve. The leader uses its own view of the bucket
-//! ([`budget`](super::room)) and the ranges that refusing voters report. This code is untrusted, because every voter
+//! ([`budget`](super::budget)) and the ranges that refusing voters report. This code is untrusted, because every voter
 //! checks independently. A bad choice costs a round but never breaks a limit.
 //!
 //! Each leader starts in its own partition of the bucket, so that leaders with the same view do not collide. It takes

@@ -1,9 +1,9 @@
 //! A voter's checks on the reservations in a proposal. They must match this node's own charges exactly and be issued at
 //! the current time. The store detects conflicts with other reservations, in the transaction that writes the vote.
 
-use crate::admit::Permit;
 use crate::boot::BootIdentity;
 use crate::reservations::ballot::{SessionBinding, reservation_write, vote_body};
+use crate::sign_permit::Permit;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::WriteBatch;

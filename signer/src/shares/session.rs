@@ -7,9 +7,8 @@
 use super::ChangeShares;
 use super::plan::Proposal;
 use crate::boot::BootIdentity;
-use crate::keygen_session::SealRequest;
 use crate::request::ClearedPermit;
-use crate::session::{Action, Failure, Members, PersistId, SessionError};
+use crate::session::{Action, Failure, Members, PersistId, SealRequest, SessionError};
 use crate::sign_session::Event;
 use crate::wire::{self, Message};
 use rand_core::CryptoRng;

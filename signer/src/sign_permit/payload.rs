@@ -1,7 +1,7 @@
 //! Decodes a signing request's payload against its key, both for signing and for policy queries.
 
-use super::checks::check_purpose;
 use super::sender;
+use crate::intent::check_purpose;
 use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
 use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletKind};

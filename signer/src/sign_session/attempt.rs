@@ -2,10 +2,9 @@
 //! one call](crate::direct) share these.
 
 use crate::boot::BootIdentity;
-use crate::direct::concat_batches;
 use crate::freeze::unless_frozen;
 use crate::reservations::{self, ReservedPermit, SessionBinding};
-use crate::session::{Failure, Members, SessionError, failed_check_batch};
+use crate::session::{Failure, Members, SessionError, concat_batches, failed_check_batch};
 use crate::veto::while_bundle_active;
 use prost::Message as _;
 use std::collections::BTreeMap;

@@ -2,30 +2,15 @@
 //! intent and the KEK's record. It has neither the versions nor the attached data, which may be secret.
 
 use super::{facts, spec_of};
-use crate::admit::VerifiedIntent;
-use crate::freeze::Freezes;
+use crate::freeze_ledger::Freezes;
+use crate::intent::VerifiedIntent;
 use crate::kek::KekView;
+use crate::operation::FactsFromHome;
 use crate::reservations::{HomeWork, decide_home};
 use tally_domain::key::KeyState;
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
-use tally_domain::{HsmKeyRecord, KekNumber, Reason, Refusal, UnixMillis, WrapCall, WrapKind, WrapLabel};
+use tally_domain::{HsmKeyRecord, Reason, Refusal, UnixMillis, WrapCall, WrapKind};
 use tally_policy::{Bundle, PolicyAction};
-
-/// Facts of a call that rules may use but only the home node can know. They must agree with the intent where it states
-/// them too. No charge depends on them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FactsFromHome {
-    /// Length of the plaintext.
-    pub bytes: usize,
-    /// The version that wraps the data, or for an unwrap the one that wrapped it.
-    pub version: KekNumber,
-}
-
-impl From<&WrapLabel> for FactsFromHome {
-    fn from(label: &WrapLabel) -> Self {
-        Self { bytes: label.bytes.into(), version: label.number }
-    }
-}
 
 /// Makes the same decision as the home node, from the facts that are known here.
 ///

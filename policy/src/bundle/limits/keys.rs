@@ -3,9 +3,9 @@
 use super::LimitsToml;
 use crate::bundle::keys::KeyNames;
 use crate::bundle::parse::{self, Source};
+use crate::bundle::rules::Rules;
 use crate::bundle::warnings::Warnings;
 use crate::error::{BundleError, Problem};
-use crate::rules::Rules;
 
 /// Warns of limits on a key that is probably mistyped, or that no permit lets anybody use. `names` are those of rules
 /// and limits.

@@ -3,9 +3,11 @@
 use super::canonical;
 use super::ranges::{canonical_operator, range};
 use super::references::{Definitions, Finding, entity_ids};
+use crate::bundle::vocabulary::{
+    ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, form_of,
+};
 use crate::bundle::{Kind, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
-use crate::vocabulary::{ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, form_of};
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
 

@@ -2,8 +2,8 @@
 
 use super::comparisons::Literal;
 use super::references::Finding;
+use crate::bundle::vocabulary::Form;
 use crate::error::Problem;
-use crate::vocabulary::Form;
 use tally_domain::Edition;
 
 /// Reports a comparison that is always true or always false over the field's range.

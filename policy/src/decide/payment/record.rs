@@ -10,8 +10,8 @@
 
 use crate::amount::ten_thousandths;
 use crate::bundle::Bundle;
+use crate::bundle::rules::Band;
 use crate::decide::{Fields, decimal, text};
-use crate::rules::Band;
 use cedar_policy::{EntityUid, RestrictedExpression};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

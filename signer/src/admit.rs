@@ -1,8 +1,17 @@
-//! Admission of new threshold keys.
+//! Request admission, which every node performs independently. It checks the signature, validity period and key,
+//! decodes the content, computes the digest and evaluates the policy. The cheapest checks come first.
+//!
+//! Nothing that the leader or another node says is an input here, except the client's signed bytes.
 
-use super::{VerifiedIntent, check_bundle_version, check_times, expect_action};
-use crate::freeze::Freezes;
-use crate::request::{Operation, Permit};
+pub use crate::denial::NO_RULE;
+pub use crate::intent::{VerifiedIntent, check_sign_times, verify_intent};
+pub use crate::sign_permit::{Permit, SignRequest, admit_sign, subject};
+
+use crate::freeze_ledger::Freezes;
+use crate::intent::{check_bundle_version, check_times, expect_action};
+use crate::operation::Operation;
+use crate::request;
+use tally_audit::event::Verdict;
 use tally_domain::{Action, Edition, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
@@ -29,8 +38,8 @@ pub fn admit_create(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<KeySpec>, Refusal> {
-    let intent = &verified.intent;
+) -> Result<request::Permit<KeySpec>, Refusal> {
+    let intent = verified.intent();
     expect_action(intent, Action::CreateKey)?;
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
@@ -54,8 +63,23 @@ pub fn admit_create(
         let detail = format!("n must be {signers}, the number of signer nodes in the roster");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    let permit = Permit::decide(verified, spec, me, bundle, now)?;
+    let permit = request::Permit::decide(verified, spec, me, bundle, now)?;
     name_conflict.map_or(Ok(()), Err)?;
     freezes.check(&permit.intent().key)?;
     Ok(permit)
+}
+
+/// A decision as the audit log records it.
+pub fn verdict(outcome: Result<&str, &Refusal>) -> Verdict {
+    match outcome {
+        Ok(rule) => Verdict::Permitted { rule: rule.into() },
+        Err(refusal) => {
+            let fact = |name: &str| refusal.metadata.get(name).cloned().unwrap_or_default();
+            Verdict::Refused {
+                reason: refusal.reason.as_str().into(),
+                rule: fact("rule"),
+                condition: fact("condition"),
+            }
+        }
+    }
 }

@@ -1,0 +1,73 @@
+//! The request that decisions, limit charges and summaries are computed from.
+
+use crate::attestations::Attestations;
+use tally_domain::facts::Facts;
+use tally_domain::key::change::ChangeFacts;
+use tally_domain::key::end::{KeyFacts, KeyRetirement};
+use tally_domain::token::{DomainFacts, TokenFacts};
+use tally_domain::{ClientId, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, Scope, WrapFacts};
+
+/// The input to a decision: the client, the key and the action.
+#[derive(Debug, Clone, Copy)]
+pub struct DecisionRequest<'a> {
+    /// The client that signed the intent.
+    pub client: &'a ClientId,
+    /// The key.
+    pub key: &'a KeyName,
+    /// The requested action.
+    pub action: PolicyAction<'a>,
+    /// The risk providers' attestations about the request.
+    pub attestations: Attestations<'a>,
+}
+
+/// The action that a request asks for.
+#[derive(Debug, Clone, Copy)]
+pub enum PolicyAction<'a> {
+    /// Sign the content that these facts describe.
+    Sign(&'a Facts),
+    /// Create a threshold key with this specification.
+    CreateKey(&'a KeySpec),
+    /// Create an HSM key with this specification.
+    CreateHsmKey(&'a HsmKeySpec),
+    /// Retire or destroy this key.
+    RetireKey(KeyRetirement, &'a KeyFacts),
+    /// Make new shares of this key.
+    ChangeShares(&'a ChangeFacts),
+    /// Use a KEK to generate, wrap, unwrap or rewrap a data key.
+    Wrap(WrapFacts<'a>),
+    /// Create a KEK.
+    CreateKek,
+    /// Change this version of a KEK. If the change makes a version, this is the new one.
+    ChangeKek(KekChange, KekNumber),
+    /// Operate on cards and card tokens. The request's key names the token domain.
+    Token(TokenFacts<'a>),
+    /// Manage a token domain. The request's key names the domain.
+    ManageDomain(DomainFacts<'a>),
+    /// Freeze this scope.
+    Freeze(&'a Scope),
+    /// Lift the freezes on this scope.
+    Unfreeze(&'a Scope),
+    /// Veto the bundle with this version.
+    VetoPolicy(u64),
+}
+
+/// The key name that rules and limits see for a cluster-wide freeze or unfreeze, and for a veto. No real key has this
+/// name, so a rule for a single key never permits these actions.
+const EVERY_KEY: &str = "*";
+
+impl<'a> DecisionRequest<'a> {
+    /// The request of an intent, with the action that was read from it.
+    pub fn of(intent: &'a Intent, action: PolicyAction<'a>) -> Self {
+        Self { client: &intent.client, key: &intent.key, action, attestations: Attestations::FromIntent(intent) }
+    }
+
+    /// The key as rules and limits see it.
+    pub(crate) fn subject(&self) -> &'a str {
+        match self.action {
+            PolicyAction::Freeze(Scope::All) | PolicyAction::Unfreeze(Scope::All) | PolicyAction::VetoPolicy(_) => {
+                EVERY_KEY
+            }
+            _ => self.key.as_str(),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Verifies a client's signed intent, which is the first step of every request.
+
+mod checks;
+
+pub use checks::check_sign_times;
+pub(crate) use checks::{check_bundle_version, check_purpose, check_short_validity, check_times, expect_action};
+
+use std::sync::Arc;
+use tally_domain::dsse::Envelope;
+use tally_domain::{Digest, Edition, Intent, Reason, Refusal, dsse};
+use tally_mpc::derive;
+use tally_policy::Bundle;
+use tally_tokenization::plaintext::field_with_pan;
+
+/// An intent from a known client, whose signature has been verified over the received bytes. The policy has not been
+/// evaluated yet.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct VerifiedIntent {
+    /// Shared by clones: its content may have megabytes.
+    intent: Arc<Intent>,
+    envelope: Envelope,
+    digest: Digest,
+    approvals: Vec<Envelope>,
+    bundle: Digest,
+    edition: Edition,
+}
+
+impl VerifiedIntent {
+    /// The client's intent.
+    pub fn intent(&self) -> &Intent {
+        &self.intent
+    }
+
+    /// The bytes as received.
+    pub fn envelope(&self) -> &Envelope {
+        &self.envelope
+    }
+
+    /// Digest of the signed bytes.
+    pub fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    /// Attaches content that was sent separately from the intent. Without it the payload is empty, and an empty payload
+    /// is never signed.
+    ///
+    /// # Errors
+    /// `MALFORMED` unless it has the hash that the client signed.
+    pub fn with_content(self, content: Vec<u8>) -> Result<Self, Refusal> {
+        Ok(Self { intent: Arc::new(Arc::unwrap_or_clone(self.intent).attach(content)?), ..self })
+    }
+
+    /// Adds the approvals that came with the request. They are verified later, by the decision.
+    pub fn with_approvals(self, approvals: Vec<Envelope>) -> Self {
+        Self { approvals, ..self }
+    }
+
+    /// The approvals that came with the request, unverified.
+    pub fn approvals(&self) -> &[Envelope] {
+        &self.approvals
+    }
+
+    /// The bundle that was active when the intent was verified. Its roster lists the client.
+    pub fn bundle(&self) -> Digest {
+        self.bundle
+    }
+
+    /// The edition of the rules for reading the content, as the deciding bundle sets it.
+    pub fn edition(&self) -> Edition {
+        self.edition
+    }
+
+    /// Adopts the edition of the deciding bundle, which may have changed since the intent was verified.
+    pub(crate) fn with_edition_of(self, bundle: &Bundle) -> Self {
+        Self { edition: bundle.edition(), ..self }
+    }
+}
+
+/// Checks size, client, cluster, tenant and signature, and reads the intent strictly. Every node keeps and logs the
+/// intent's plain text, so an intent with a card number in it is refused before anything is written.
+///
+/// # Errors
+/// `OVERSIZED`, `MALFORMED`, `UNKNOWN_CLIENT`, `INTENT_SIGNATURE`, `ACL`, `CARD_IN_TEXT`.
+pub fn verify_intent(bundle: &Bundle, envelope: Envelope) -> Result<VerifiedIntent, Refusal> {
+    let client_id = Intent::claimed_client(&envelope)?;
+    let client = bundle.roster().client(&client_id).ok_or(Reason::UnknownClient)?;
+    let intent = client.verify_intent(&envelope)?;
+    if intent.cluster != bundle.roster().cluster {
+        return Err(Refusal::new(Reason::Acl).with("field", "cluster"));
+    }
+    if intent.tenant != client.tenant {
+        return Err(Reason::Acl.into());
+    }
+    // Nodes of the first release cannot read such an intent.
+    if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
+        return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
+    }
+    if let Some(field) = field_with_pan(&intent) {
+        return Err(Refusal::new(Reason::CardInText).with("field", field));
+    }
+    let digest = dsse::content_digest(&envelope);
+    Ok(VerifiedIntent {
+        intent: Arc::new(intent),
+        envelope,
+        digest,
+        approvals: Vec::new(),
+        bundle: bundle.digest(),
+        edition: bundle.edition(),
+    })
+}
