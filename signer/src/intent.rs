@@ -8,7 +8,6 @@ pub(crate) use checks::{check_bundle_version, check_purpose, check_short_validit
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Digest, Edition, Intent, Reason, Refusal, dsse};
-use tally_mpc::derive;
 use tally_policy::Bundle;
 use tally_tokenization::plaintext::field_with_pan;
 
