@@ -1,4 +1,4 @@
-fn twice(certified: tally_signer::claims::Certified) -> [tally_signer::claims::Certified; 2] {
+fn twice(certified: tally_signer::reservations::CertifiedVote) -> [tally_signer::reservations::CertifiedVote; 2] {
     [certified.clone(), certified]
 }
 

@@ -1,7 +1,7 @@
-use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::vote::{QuorumCertificate, VoteBody};
 
-fn forge(body: VoteBody, certificate: Certificate) -> tally_signer::claims::Certified {
-    tally_signer::claims::Certified { body, certificate }
+fn forge(body: VoteBody, certificate: QuorumCertificate) -> tally_signer::reservations::CertifiedVote {
+    tally_signer::reservations::CertifiedVote { body, certificate }
 }
 
 fn main() {}

@@ -1,8 +1,8 @@
-use tally_signer::claims::{Cleared, HomeWork};
+use tally_signer::reservations::{Clearance, HomeWork};
 
-fn twice(leave: Cleared, work: &HomeWork) {
-    let first = leave.spend(work);
-    let second = leave.spend(work);
+fn twice(clearance: Clearance, work: &HomeWork) {
+    let first = clearance.consume(work);
+    let second = clearance.consume(work);
     drop((first, second));
 }
 

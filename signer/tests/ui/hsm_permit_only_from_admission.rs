@@ -1,14 +1,14 @@
-use tally_signer::admit::Opened;
-use tally_signer::claims::HomeWork;
-use tally_signer::hsm_sign::HsmSubject;
-use tally_signer::request::{Permit, Started};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::hsm_sign::HsmSignRequest;
+use tally_signer::request::{ClearedPermit, Permit};
+use tally_signer::reservations::HomeWork;
 
-fn forge(opened: Opened, ask: HsmSubject, work: HomeWork) -> Permit<HsmSubject> {
-    Permit { opened, ask, work }
+fn forge(verified: VerifiedIntent, operation: HsmSignRequest, work: HomeWork) -> Permit<HsmSignRequest> {
+    Permit { verified, operation, work }
 }
 
-fn without_leave(permit: Permit<HsmSubject>) -> Started<HsmSubject> {
-    Started { permit }
+fn without_clearance(permit: Permit<HsmSignRequest>) -> ClearedPermit<HsmSignRequest> {
+    ClearedPermit { permit }
 }
 
 fn main() {}

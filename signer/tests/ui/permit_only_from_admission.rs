@@ -1,7 +1,7 @@
 use tally_domain::Digest;
-use tally_signer::admit::{Permit, Subject};
+use tally_signer::admit::{Permit, SignRequest};
 
-fn forge(subject: Subject) -> Permit {
+fn forge(subject: SignRequest) -> Permit {
     Permit { subject, rule: String::new(), approvals: Vec::new(), bundle: Digest([0; 32]), charges: Vec::new() }
 }
 

@@ -1,8 +1,8 @@
 use tally_signer::admit::Permit;
-use tally_signer::claims::Claimed;
+use tally_signer::reservations::ReservedPermit;
 
-fn forge(permit: Permit) -> Claimed {
-    Claimed { permit, claims: None }
+fn forge(permit: Permit) -> ReservedPermit {
+    ReservedPermit { permit, reservations: None }
 }
 
 fn main() {}

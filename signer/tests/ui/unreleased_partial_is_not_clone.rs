@@ -1,4 +1,4 @@
-fn twice(unreleased: tally_signer::release::Unreleased) -> [tally_signer::release::Unreleased; 2] {
+fn twice(unreleased: tally_signer::release::UnreleasedPartial) -> [tally_signer::release::UnreleasedPartial; 2] {
     [unreleased.clone(), unreleased]
 }
 

@@ -1,10 +1,10 @@
-use tally_signer::release::Unreleased;
+use tally_signer::release::UnreleasedPartial;
 
-fn read(unreleased: &Unreleased) -> &[u8] {
+fn read(unreleased: &UnreleasedPartial) -> &[u8] {
     &unreleased.partial
 }
 
-fn skip(unreleased: Unreleased) -> Vec<u8> {
+fn skip(unreleased: UnreleasedPartial) -> Vec<u8> {
     unreleased.persisted().partial
 }
 

@@ -1,6 +1,6 @@
 use tally_signer::request::Permit;
-use tally_signer::wrap::Wrapping;
+use tally_signer::wrap::WrapOperation;
 
 fn main() {
-    let _without_the_checks = Permit::<Wrapping>::decide;
+    let _without_the_checks = Permit::<WrapOperation>::decide;
 }
