@@ -1,5 +1,6 @@
 //! Checks the project's rules that the compiler cannot check.
 
+mod cycles;
 mod documents;
 mod folders;
 mod habits;
@@ -51,6 +52,7 @@ pub struct Report {
 pub fn inspect(root: &Path) -> anyhow::Result<Report> {
     let tree = Tree::read(root)?;
     let mut findings = layers::check(&tree.members);
+    findings.extend(cycles::check(&tree.files));
     findings.extend(documents::check_paths(root)?);
     let requirements = documents::requirements(root);
     let released = sdk::released(root);
