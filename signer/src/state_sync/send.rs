@@ -21,25 +21,55 @@ pub const PAGE_ROWS: u32 = 1_024;
 /// the largest possible: a 64 KiB intent with a certificate.
 const PAGE_BYTES: usize = 128 * 1024;
 
-/// The bytes of a [`ReservationKey`](tally_domain::ports::store::ClaimPlace).
-type ReservationKey = ([u8; 32], [u8; 32], [u8; 16], u32);
-
-/// The section of the state that a page belongs to, and the key of the last row sent from it. A new machine stores
-/// these bytes on disk.
+/// The section of the state that a page belongs to, and the key of the last row sent from it. A new machine stores the
+/// encoded cursor on disk. Postcard encodes by position, so the order of variants and fields must not change.
 #[derive(Serialize, Deserialize)]
 enum Cursor {
-    Requests(Option<(String, [u8; 16])>),
+    Requests(Option<RequestKey>),
     /// The requests that this node received in its own state sync.
-    BoundRequests(Option<(String, [u8; 16])>),
-    Claims(Option<ReservationKey>),
-    /// Limit buckets. They follow the reservations, so that `forgotten` covers any that were pruned during the sync.
-    Lines(Option<[u8; 32]>),
+    InheritedRequests(Option<RequestKey>),
+    Reservations(Option<ReservationKey>),
+    /// Limit buckets, by ID. They follow the reservations, so that `pruned_before` covers any pruned during the sync.
+    Buckets(Option<[u8; 32]>),
+    /// Key names.
     Names(Option<String>),
-    /// Unfreezes. They precede the freezes, because a malicious source may have filled the new machine's freeze quota
-    /// with lifted ones.
-    Lifts(Option<[u8; 32]>),
-    Freezes(Option<(String, [u8; 16])>),
-    KeyEnds(Option<String>),
+    /// Unfreezes, by intent digest. They precede the freezes, because a malicious source may have filled the new
+    /// machine's freeze quota with lifted ones.
+    Unfreezes(Option<[u8; 32]>),
+    Freezes(Option<FreezeKey>),
+    /// Key retirements, by key name.
+    Retirements(Option<String>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct RequestKey {
+    tenant: String,
+    request: [u8; 16],
+}
+
+impl RequestKey {
+    fn new(tenant: &Tenant, request: RequestId) -> Self {
+        Self { tenant: tenant.to_string(), request: request.0 }
+    }
+
+    fn parse(self) -> Result<(Tenant, RequestId), Refusal> {
+        Ok((Tenant::parse(&self.tenant).map_err(malformed_cursor)?, RequestId(self.request)))
+    }
+}
+
+/// The parts of a [`reservation_key`].
+#[derive(Serialize, Deserialize)]
+struct ReservationKey {
+    exclusion_key: [u8; 32],
+    bucket: [u8; 32],
+    request: [u8; 16],
+    nth: u32,
+}
+
+#[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+struct FreezeKey {
+    node: String,
+    id: [u8; 16],
 }
 
 /// Returns the encoded page that begins at `cursor`, which is empty for the first page. `requester` and `identity` are
@@ -79,60 +109,64 @@ fn malformed_cursor(_: impl Sized) -> Refusal {
 
 /// Fills a page from one section and returns the next cursor. A section ends with a page for which no row is left.
 fn read_section(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) -> Result<Option<Cursor>, Refusal> {
-    use Cursor::{BoundRequests, Claims, Freezes, KeyEnds, Lifts, Lines, Names, Requests};
-    let request = |(tenant, id): (String, _)| {
-        Tenant::parse(&tenant).map(|tenant| (tenant, RequestId(id))).map_err(malformed_cursor)
-    };
+    use Cursor::{Buckets, Freezes, InheritedRequests, Names, Requests, Reservations, Retirements, Unfreezes};
     Ok(Some(match cursor {
         Requests(after) => {
-            let after = after.map(request).transpose()?;
+            let after = after.map(RequestKey::parse).transpose()?;
             let rows = store.list_request_ids(after.as_ref().map(|(tenant, id)| (tenant, id)), limit)?;
             let last = fill(&mut page.requests, rows, |row| {
                 Ok(commitments(store, row)?.map(|inherited| inherited.to_bytes()))
             })?;
-            last.map_or(BoundRequests(None), |row| Requests(Some((row.tenant.to_string(), row.request.0))))
+            last.map_or(InheritedRequests(None), |row| Requests(Some(RequestKey::new(&row.tenant, row.request))))
         }
-        BoundRequests(after) => {
-            let after = after.map(request).transpose()?;
+        InheritedRequests(after) => {
+            let after = after.map(RequestKey::parse).transpose()?;
             let rows = store.list_inherited_requests(after.as_ref().map(|(tenant, id)| (tenant, id)), limit)?;
             let last = fill(&mut page.requests, rows, |inherited| Ok(Some(inherited.to_bytes())))?;
-            last.map_or(Claims(None), |row| BoundRequests(Some((row.tenant.to_string(), row.request.0))))
+            last.map_or(Reservations(None), |row| InheritedRequests(Some(RequestKey::new(&row.tenant, row.request))))
         }
-        Claims(after) => {
-            let after = after.map(|(exclusion_key, bucket, id, nth)| {
-                (Digest(exclusion_key), BucketId(Digest(bucket)), RequestId(id), nth)
+        Reservations(after) => {
+            let after = after.map(|ReservationKey { exclusion_key, bucket, request, nth }| {
+                (Digest(exclusion_key), BucketId(Digest(bucket)), RequestId(request), nth)
             });
             let last =
                 fill(&mut page.reservations, store.list_reservations(after, limit)?, |row| Ok(Some(reservation(row))))?;
             let last = last.map(|(bucket, voted)| reservation_key(bucket, &voted));
-            last.map_or(Lines(None), |(exclusion_key, bucket, id, nth)| {
-                Claims(Some((exclusion_key.0, bucket.0.0, id.0, nth)))
+            last.map_or(Buckets(None), |(exclusion_key, bucket, id, nth)| {
+                Reservations(Some(ReservationKey {
+                    exclusion_key: exclusion_key.0,
+                    bucket: bucket.0.0,
+                    request: id.0,
+                    nth,
+                }))
             })
         }
-        Lines(after) => {
+        Buckets(after) => {
             let rows = store.list_buckets(after.map(Digest).map(BucketId), limit)?;
             fill(&mut page.buckets, rows, |row| Ok(Some(bucket(row))))?
-                .map_or(Names(None), |row| Lines(Some(row.bucket.0.0)))
+                .map_or(Names(None), |row| Buckets(Some(row.bucket.0.0)))
         }
         Names(after) => {
             let after = after.as_deref().map(KeyName::parse).transpose().map_err(malformed_cursor)?;
             let last = fill(&mut page.names, store.list_names(after.as_ref(), limit)?, |n| name(store, n).map(Some))?;
-            last.map_or(Lifts(None), |name| Names(Some(name.to_string())))
+            last.map_or(Unfreezes(None), |name| Names(Some(name.to_string())))
         }
-        Lifts(after) => {
+        Unfreezes(after) => {
             let rows = store.unfreezes()?.into_iter().map(|row| (row.intent.0, row.certificate));
-            fill_sorted(&mut page.unfreezes, rows, after)?.map_or(Freezes(None), |last| Lifts(Some(last)))
+            fill_sorted(&mut page.unfreezes, rows, after)?.map_or(Freezes(None), |last| Unfreezes(Some(last)))
         }
         Freezes(after) => {
             let rows = store.freezes()?.into_iter().filter_map(|row| match row.state {
-                FreezeState::InForce { message, .. } => Some(((row.name.by.to_string(), row.name.id.0), message)),
+                FreezeState::InForce { message, .. } => {
+                    Some((FreezeKey { node: row.name.by.to_string(), id: row.name.id.0 }, message))
+                }
                 FreezeState::Lifted => None,
             });
-            fill_sorted(&mut page.freezes, rows, after)?.map_or(KeyEnds(None), |last| Freezes(Some(last)))
+            fill_sorted(&mut page.freezes, rows, after)?.map_or(Retirements(None), |last| Freezes(Some(last)))
         }
-        KeyEnds(after) => {
+        Retirements(after) => {
             let rows = store.key_retirements()?.into_iter().map(|row| (row.key.to_string(), row.certificate));
-            return Ok(fill_sorted(&mut page.retirements, rows, after)?.map(|last| KeyEnds(Some(last))));
+            return Ok(fill_sorted(&mut page.retirements, rows, after)?.map(|last| Retirements(Some(last))));
         }
     }))
 }
@@ -221,4 +255,29 @@ fn name(store: &dyn Store, name: &KeyName) -> Result<KeyEntry, Refusal> {
         (records.reduce(|a, b| if a == b { a } else { Vec::new() }).unwrap_or_default(), None, Vec::new())
     };
     Ok(KeyEntry { name: name.to_string(), record, certificate: certificate.unwrap_or_default(), intent })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_keep_their_stored_encoding() {
+        let request = || Some(RequestKey { tenant: "t".into(), request: [7; 16] });
+        let name_and_id = [&b"\x01t"[..], &[7; 16]].concat();
+        let reservation = ReservationKey { exclusion_key: [1; 32], bucket: [2; 32], request: [3; 16], nth: 4 };
+        let cursors = [
+            (Cursor::Requests(request()), name_and_id.clone()),
+            (Cursor::InheritedRequests(request()), name_and_id.clone()),
+            (Cursor::Reservations(Some(reservation)), [vec![1; 32], vec![2; 32], vec![3; 16], vec![4]].concat()),
+            (Cursor::Buckets(Some([5; 32])), vec![5; 32]),
+            (Cursor::Names(Some("k".into())), vec![1, b'k']),
+            (Cursor::Unfreezes(Some([6; 32])), vec![6; 32]),
+            (Cursor::Freezes(Some(FreezeKey { node: "t".into(), id: [7; 16] })), name_and_id),
+            (Cursor::Retirements(Some("k".into())), vec![1, b'k']),
+        ];
+        for (section, (cursor, key)) in (0_u8..).zip(cursors) {
+            assert_eq!(postcard::to_stdvec(&cursor).unwrap(), [vec![section, 1], key].concat());
+        }
+    }
 }
