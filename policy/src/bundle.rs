@@ -32,7 +32,7 @@ pub(crate) use durations::DAY_MS;
 pub(crate) use groups::{Approver, Groups};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{Cap, GroupBy, Limit, Scope, exact_units, numbers as limit_numbers};
-pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban};
+pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban, line_has_payee};
 pub(crate) use networks::{KeyNetwork, Networks};
 pub(crate) use parse::{
     NAME_FORM, Source, confusable_character, confusable_in_line, is_invisible, text as file_text, toml as read_toml,

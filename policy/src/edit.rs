@@ -1,7 +1,7 @@
 //! Routine edits to a bundle's files. Only the changed bytes are replaced, so comments and order are preserved.
 //! Validation is left to loading the result.
 
-use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, valid_name};
+use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, line_has_payee, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use toml::{Spanned, Value};
@@ -96,12 +96,7 @@ fn appended(text: &str, more: &str) -> String {
 }
 
 fn without_line(text: &str, address: &str) -> Result<String, Problem> {
-    let has_address = |line: &&str| {
-        let entry = line.split('#').next().unwrap_or_default();
-        let mut words = entry.split(|c: char| c.is_whitespace() || "=,;\"".contains(c));
-        !address.is_empty() && words.any(|word| word.eq_ignore_ascii_case(address))
-    };
-    let remaining: String = text.split_inclusive('\n').filter(|line| !has_address(line)).collect();
+    let remaining: String = text.split_inclusive('\n').filter(|line| !line_has_payee(line, address)).collect();
     Some(remaining).filter(|remaining| remaining != text).ok_or_else(|| not_found("payee", address))
 }
 
@@ -152,7 +147,7 @@ fn remove_approver(files: &mut Files, name: &str) -> Result<(), BundleError> {
     }
 }
 
-/// Applies `edit` to the `approvers` array of each group in the text.
+/// Applies `edit` to the `persons` array of each group in the text.
 fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
     map_tables(text, "group", |block, fields| {
         let old = fields.get("persons")?;

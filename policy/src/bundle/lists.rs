@@ -67,6 +67,18 @@ pub(crate) fn iban(text: &str) -> Option<Account> {
     Account::iban(&joined.to_ascii_uppercase())
 }
 
+/// Whether the entry on this line of a list is the given address or account. Both are compared as parsed, so case and
+/// spacing matter only where they distinguish payees.
+pub(crate) fn line_has_payee(line: &str, payee: &str) -> bool {
+    let read = |text: &str| ListEntry::parse(text).or_else(|| iban(text).map(ListEntry::Account));
+    let Some(payee) = read(payee) else { return false };
+    let columns = fields(line, &|text| read(text).is_some()).unwrap_or_default();
+    [single_field(line), columns]
+        .iter()
+        .filter_map(|fields| fields.iter().find_map(|(_, text)| read(text)))
+        .any(|entry| entry == payee)
+}
+
 struct File<'a> {
     path: &'a str,
     text: &'a str,

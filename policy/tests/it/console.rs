@@ -260,3 +260,25 @@ fn lookalike_addresses_are_detected_by_prefix_and_suffix() {
         lookalike_key("bc1qx508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
     );
 }
+
+#[test]
+fn removing_a_payee_compares_parsed_entries() {
+    let lines = [
+        "So11111111111111111111111111111111111111112 = Acme\n",
+        "so11111111111111111111111111111111111111112 = Acme Two\n",
+        "\"Shop #1\";de89 3704 0044 0532 0130 00\r\n",
+        "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed # was DE89370400440532013000\n",
+    ];
+    let remove = |address: &str| {
+        let files = [("lists/vendors.txt".to_owned(), lines.concat().into_bytes())].into();
+        let edited = Edit::RemovePayee { list: "vendors".into(), address: address.into() }.apply(files);
+        edited.ok().map(|files| files["lists/vendors.txt"].clone())
+    };
+    let without = |line: &str| Some(lines.concat().replace(line, "").into_bytes());
+    assert_eq!(remove("So11111111111111111111111111111111111111112"), without(lines[0]));
+    assert_eq!(remove("DE89370400440532013000"), without(lines[2]));
+    assert_eq!(remove("0x5aaeb6053f3e94c9b9a09f33669435e7ef1beaed"), without(lines[3]));
+    for not_a_payee in ["Acme", "3704", ""] {
+        assert_eq!(remove(not_a_payee), None, "{not_a_payee}");
+    }
+}
