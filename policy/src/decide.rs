@@ -29,7 +29,7 @@ pub const NEAR_MISSES_MAX: usize = 16;
 
 /// The outcome of a policy decision. There is no error case: a request that cannot be decided is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "a request has one, and nobody keeps many")]
+#[expect(clippy::large_enum_variant, reason = "decisions are not stored in bulk")]
 pub enum Decision {
     /// The request is permitted.
     Permit {
@@ -114,7 +114,7 @@ pub fn decide_approved(
             ..Denial::with_reason(Reason::VelocityLimit)
         }),
         (Decision::NeedsApproval(_), Ok(_)) if is_too_long_to_show(bundle, request) => deny_with_error(format!(
-            "persons must approve this message, and see all of one up to {MESSAGE_DISPLAY_MAX_BYTES} bytes: sign a \
+            "this message needs approval, but approvers can be shown at most {MESSAGE_DISPLAY_MAX_BYTES} bytes: sign a \
              short text with its SHA-256 instead"
         )),
         (decision, Ok(_)) => decision,
@@ -350,7 +350,7 @@ fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
         Some(contract) => (contract, format!("{} {contract} of `{name}`", asset_kind(asset))),
     };
     let why = match chain {
-        "" => format!("{what}, of whichever chain: the domain names none, so that nobody knows what it is worth"),
+        "" => format!("{what} cannot be valued, because the EIP-712 domain names no chain"),
         _ => format!("{what} is not in assets.toml"),
     };
     OpaqueFacts { chain: chain.into(), to: to.into(), description: why, call: None }
@@ -359,7 +359,7 @@ fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
 fn asset_kind(asset: &AssetRef) -> &'static str {
     match asset {
         AssetRef::Native | AssetRef::Contract(_) => "token contract",
-        AssetRef::Item { .. } | AssetRef::Collection(_) => "contract of pieces (`items = true`)",
+        AssetRef::Item { .. } | AssetRef::Collection(_) => "NFT contract (`items = true`)",
     }
 }
 

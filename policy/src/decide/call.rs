@@ -27,7 +27,7 @@ impl Evaluator<'_> {
             (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
         };
         let Ok(args) = RestrictedExpression::new_record(args) else {
-            return deny_with_error(format!("two arguments of {} have one name", call.action()));
+            return deny_with_error(format!("two arguments of {} have the same name", call.action()));
         };
         let record = vec![
             ("chain".into(), text(call.chain)),
@@ -40,7 +40,7 @@ impl Evaluator<'_> {
         let call_decision = self.evaluate(&call.action(), "tx", record);
         let sent = attached_value(call).map(|tx| self.transaction(&tx));
         pending::combine(std::iter::once(call_decision).chain(sent))
-            .unwrap_or_else(|| deny_with_error("nothing is called".into()))
+            .unwrap_or_else(|| deny_with_error("the transaction contains no call".into()))
     }
 
     fn value(&self, value: &Value) -> Result<RestrictedExpression, String> {
@@ -62,7 +62,8 @@ impl Evaluator<'_> {
             Value::Record(fields) => {
                 let fields = fields.iter().map(|(name, value)| Ok((name.clone(), self.value(value)?)));
                 let fields = fields.collect::<Result<Fields, String>>()?;
-                RestrictedExpression::new_record(fields).map_err(|_| "two of its values have one name".to_owned())?
+                RestrictedExpression::new_record(fields)
+                    .map_err(|_| "two of its values have the same name".to_owned())?
             }
         })
     }

@@ -45,10 +45,10 @@ impl Evaluator<'_> {
         let creditors = names(&transfer.creditor);
         let services = once(&transfer.terms.service).chain(&transfer.terms.other_services);
         if let Some(limit) = self.bundle.limits.iter().find(|limit| self.is_ambiguous(limit, payment, &creditors)) {
-            let advice = transfer.creditor.naming_hint().unwrap_or("write the name that the policy has");
+            let advice = transfer.creditor.naming_hint().unwrap_or("use the same identifier as the policy");
             let (id, account) = (&limit.id, &transfer.creditor);
             return deny_with_error(format!(
-                "limit `{id}` goes by account, and `{account}` may have another name: {advice}"
+                "limit `{id}` depends on the account, and `{account}` may have another identifier: {advice}"
             ));
         }
         let accounts = &self.bundle.accounts;
@@ -106,7 +106,7 @@ fn alias_advice(names: &[&Account]) -> Option<String> {
     let advice = match (given.naming_hint(), known.naming_hint()) {
         (Some(advice), _) => advice.to_owned(),
         (None, Some(advice)) => format!("in the policy, {advice}"),
-        (None, None) => "write one of them in both".to_owned(),
+        (None, None) => "use the same identifier in the file and in the policy".to_owned(),
     };
     Some(format!("`{given}` may be the account `{known}` that the policy names: {advice}"))
 }

@@ -28,7 +28,7 @@ impl Evaluator<'_> {
             (None, None) => return Ok(()),
         };
         let name = |chain| Network::of_chain(chain).map_or(chain, |network| network.name());
-        let requested_name = if requested.is_empty() { "no one network" } else { name(requested) };
+        let requested_name = if requested.is_empty() { "no specific network" } else { name(requested) };
         let why =
             || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
@@ -62,7 +62,7 @@ impl Evaluator<'_> {
         };
         match pending::combine(payouts.iter().zip(1..).map(decide)) {
             Some(Decision::NeedsApproval(_)) if spend.expires() => {
-                let why = "persons must approve it, and its blockhash will not last until they have: build it with a \
+                let why = "the transaction needs approval, and its blockhash would expire first: build it with a \
                      durable nonce";
                 Decision::Deny(*builtin_denial(Reason::BlockhashExpired, why.into()))
             }
@@ -108,11 +108,11 @@ impl Evaluator<'_> {
             }
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
             (Payee::TokenAccount, _) if !is_listed() => format!(
-                "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let \
+                "the owner of token account {to} is unknown: name it as a payee of the request (--payee), let \
                  the transaction create it if it is missing, or put it into a list"
             ),
             (Payee::ProgramAddress, _) if !settings.program_owners.contains(to) => format!(
-                "nobody has a key for the payee {to}: if it is a token account, the tokens would be lost; if it is a \
+                "the payee {to} has no private key: if it is a token account, the tokens would be lost; if it is a \
                  program's address, name it under `program_owners` in networks.toml"
             ),
             _ => return Ok(()),
@@ -124,7 +124,7 @@ impl Evaluator<'_> {
 fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
     let too_high = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
         let why =
-            format!("the {what} is {actual} {unit}, and at most {cap} are paid here (`{setting}` in networks.toml)");
+            format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
         if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
     };
     match spend.terms {
@@ -134,7 +134,7 @@ fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial
             let default_cap = u64::try_from(sent / FEE_SHARE).unwrap_or(u64::MAX).max(FEE_SATOSHIS);
             too_high("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
             let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
-            too_high("fee rate", spend.fee_rate, cap, "satoshis for a virtual byte", "max_fee_rate")
+            too_high("fee rate", spend.fee_rate, cap, "satoshis per virtual byte", "max_fee_rate")
         }
         SpendTerms::Solana { rent, .. } => too_high(
             "fee",
@@ -155,8 +155,8 @@ fn check_sponsors(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<D
     for (role, account) in roles {
         if let Some(account) = account.filter(|account| !settings.sponsors.contains(*account)) {
             let why = format!(
-                "the {role} {account} is none of the paths that sign: name its path (--signer), or if it is somebody \
-                 else's, name it under `sponsors` in networks.toml"
+                "the {role} {account} is not at any signing path: give its path (--signer), or if it belongs to a \
+                 third party, list it under `sponsors` in networks.toml"
             );
             return Err(builtin_denial(Reason::TxUnsafe, why));
         }

@@ -331,7 +331,7 @@ fn a_payment_by_authorization_is_a_transfer() {
     assert_eq!(denied(decision_for(&b, &to(Movement { asset: token, ..movement }))).reason, Reason::TxOpaque);
     let everywhere = TypedDataFacts { chain: String::new(), ..authorized(payment()) };
     let why = denied(decision_for(&b, &Facts::TypedData(everywhere.clone())));
-    assert!(why.why_opaque.unwrap().contains("the domain names none"));
+    assert!(why.why_opaque.unwrap().contains("the EIP-712 domain names no chain"));
     assert!(charged(&b, &Facts::TypedData(everywhere)).is_err());
 }
 

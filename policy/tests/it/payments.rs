@@ -295,7 +295,10 @@ fn limits_by_account_count_one_account_once() {
     let (by_bic, by_clearing) = (bic("CHASUS33"), clearing("USABA", "021000021"));
     assert_eq!(pay(&b, payment_file(&by_clearing, &number("12345678"))), permit("all"));
     let d = denied(pay(&b, payment_file(&by_bic, &number("12345678"))));
-    assert!(d.errors[0].starts_with("limit `each` goes by account") && d.errors[0].contains("ClrSysMmbId"), "{d:?}");
+    assert!(
+        d.errors[0].starts_with("limit `each` depends on the account") && d.errors[0].contains("ClrSysMmbId"),
+        "{d:?}"
+    );
 
     files.insert("limits.toml".into(), limits("to = \"other:CHASUS33+USABA:021000021/12345678\""));
     let b = bundle(&files);
