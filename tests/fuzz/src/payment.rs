@@ -2,8 +2,9 @@
 
 use crate::target::Verdict;
 use tally_chains::iso20022::payment;
-use tally_chains::{ToSign, decode, decode_hsm};
+use tally_chains::{ChainError, ToSign, decode, decode_hsm};
 use tally_domain::facts::{Amount, Facts};
+use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Digest, HsmScheme, PayloadKind, Scheme};
 
 pub const DICTIONARY: &[&str] = &[
@@ -44,16 +45,18 @@ pub fn file(content: &[u8]) -> Verdict {
     assert!(!transfers.is_empty() && facts.blocks.iter().all(|block| !block.transfers.is_empty()));
     let sum = transfers.iter().try_fold(0_u128, |sum, transfer| {
         let amount = low(&transfer.amount)?;
-        assert!(amount > 0, "a transfer of nothing");
+        assert!(amount > 0, "a transfer has a zero amount");
         sum.checked_add(amount)
     });
-    assert_eq!(sum.map(Amount::from), Some(facts.total), "the total is another than the sum");
+    assert_eq!(sum.map(Amount::from), Some(facts.total), "the total differs from the sum");
     // The facts and the signature must cover the same bytes, for every scheme.
-    let ed = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", content).unwrap();
-    assert_eq!(
-        (ed.facts, ed.jobs.first().to_sign.clone()),
-        (Facts::Payment(facts.clone()), ToSign::Message(content.to_vec()))
-    );
+    let ed25519 = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", content);
+    let expected = if content.len() > ENVELOPE_MAX_BYTES {
+        Err(ChainError::TooLargeForEd25519)
+    } else {
+        Ok((Facts::Payment(facts.clone()), ToSign::Message(content.to_vec())))
+    };
+    assert_eq!(ed25519.map(|decoded| (decoded.facts, decoded.jobs.first().to_sign.clone())), expected);
     for decoded in [
         decode(PayloadKind::Iso20022, Scheme::EcdsaSecp256k1, "", content).unwrap(),
         decode_hsm(PayloadKind::Iso20022, HsmScheme::EcdsaP256, "", content).unwrap(),
@@ -81,4 +84,18 @@ pub fn files() -> Vec<Vec<u8>> {
         include_str!("../../../libs/chains/tests/samples/pain.001.001.11.xml"),
     ];
     all.map(|text| text.as_bytes().to_vec()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn valid_files_around_the_ed25519_size_limit_are_accepted() {
+        for size in [ENVELOPE_MAX_BYTES, ENVELOPE_MAX_BYTES + 1] {
+            let mut content = files().remove(1);
+            content.resize(size, b'\n');
+            assert!(file(&content).is_accepted(), "{size} bytes");
+        }
+    }
 }
