@@ -24,7 +24,7 @@ pub(crate) enum Message {
     Abort(String),
     Votes(Vec<Vec<u8>>),
     Commitments { about: [u8; 32], list: Vec<[u8; 32]> },
-    Stocked,
+    PresignaturesStored,
 }
 
 const VERSION: u8 = 1;
@@ -66,7 +66,7 @@ pub enum Behaviour {
     /// Proposes the first presignature that it has proposed, every time.
     SamePresignature,
     /// Sends a handshake for a different subject.
-    WrongAbout,
+    WrongSubject,
     /// Claims to have seen different handshakes.
     FlipEcho,
     /// Sends bytes that are not a valid message.
@@ -107,7 +107,7 @@ pub enum Behaviour {
     PartialOfAnother,
     /// Leads a new attempt without an abandonment, although all signers of an earlier one have released their partial
     /// signatures.
-    StartAnew,
+    RestartWithoutAbandoning,
     /// Votes for everything that it is asked for, and remembers none of it.
     VoteForAll,
     /// Says nothing from this stage on.
@@ -117,7 +117,7 @@ pub enum Behaviour {
     /// Aborts at this stage, with a reason that correct members use.
     AbortAt(Stage),
     /// Aborts at this stage, with a reason that correct members never use.
-    BabbleAt(Stage),
+    InvalidAbortAt(Stage),
 }
 
 /// The malicious member and its recorded messages.
@@ -163,7 +163,9 @@ impl Cluster {
 impl MaliciousMember {
     /// Handles a message to the malicious member.
     pub(crate) fn on_receive(&mut self, body: &mut Body) {
-        if let (Behaviour::StartAnew, Body::RecoverReply { response: Ok(reports), .. }) = (self.behaviour, &mut *body) {
+        if let (Behaviour::RestartWithoutAbandoning, Body::RecoverReply { response: Ok(reports), .. }) =
+            (self.behaviour, &mut *body)
+        {
             reports.attempts.clear();
         }
         if let Body::Session { bytes, .. } = body
@@ -175,7 +177,7 @@ impl MaliciousMember {
 
     /// Returns the messages that the malicious member sends instead of the correct one.
     pub(crate) fn send(&mut self, cluster: &Cluster, to: &NodeName, mut body: Body) -> Vec<Body> {
-        if let (Behaviour::StartAnew, Body::Propose { request, .. }) = (self.behaviour, &mut body) {
+        if let (Behaviour::RestartWithoutAbandoning, Body::Propose { request, .. }) = (self.behaviour, &mut body) {
             Arc::make_mut(request).proposal.attempt.0 += 1;
         }
         self.tamper_call(cluster, &mut body);
@@ -230,7 +232,7 @@ impl MaliciousMember {
         }
         let reason = match self.behaviour {
             B::AbortAt(stage) if stage_of(&message) == Some(stage) => Some("SESSION_ABORTED"),
-            B::BabbleAt(stage) if stage_of(&message) == Some(stage) => Some("I had to go"),
+            B::InvalidAbortAt(stage) if stage_of(&message) == Some(stage) => Some("I had to go"),
             _ => None,
         };
         if let Some(reason) = reason {
@@ -241,7 +243,7 @@ impl MaliciousMember {
                 nonce[0] ^= to.as_str().bytes().last().unwrap_or(1);
                 Message::Hello { nonce, about }
             }
-            (B::WrongAbout, Message::Hello { nonce, mut about }) => {
+            (B::WrongSubject, Message::Hello { nonce, mut about }) => {
                 about[0] ^= 1;
                 Message::Hello { nonce, about }
             }
@@ -332,14 +334,18 @@ pub(crate) fn round_of(message: &Message) -> Option<u8> {
         Message::Hello { .. } | Message::Commitments { .. } => Some(0),
         // Version and round begin every message of `tally-mpc`.
         Message::Protocol { bytes, .. } => bytes.get(1).copied(),
-        Message::Statement(_) | Message::Votes(_) | Message::Partial(_) | Message::Abort(_) | Message::Stocked => None,
+        Message::Statement(_)
+        | Message::Votes(_)
+        | Message::Partial(_)
+        | Message::Abort(_)
+        | Message::PresignaturesStored => None,
     }
 }
 
 fn stage_of(message: &Message) -> Option<Stage> {
     match message {
         Message::Hello { .. } | Message::Commitments { .. } => Some(Stage::Hello),
-        Message::Protocol { .. } | Message::Stocked => Some(Stage::Offline),
+        Message::Protocol { .. } | Message::PresignaturesStored => Some(Stage::Offline),
         Message::Statement(_) | Message::Votes(_) => Some(Stage::Vote),
         Message::Partial(_) => Some(Stage::Combine),
         Message::Abort(_) => None,

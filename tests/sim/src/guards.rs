@@ -15,7 +15,7 @@ const FLUSHED: f64 = 0.2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
     /// Without it, a node votes for reservations that conflict with those of other requests.
-    ClaimCheck,
+    ConflictCheck,
     /// Without it, a crash loses the last write batches that the disk acknowledged.
     Fsync,
     /// Without it, a node stores a ban but continues to work with the peer.
@@ -31,15 +31,15 @@ pub enum Guard {
     /// Without it, presignatures repeat in the same way, and the store does not record which are spent.
     SingleUseOfPresignature,
     /// Without it, any roster may follow any other.
-    MayFollow,
+    RosterSuccession,
     /// Without it, a new machine votes without state sync.
-    Learning,
+    StateSync,
     /// Without it, a new machine does not wait for a sync source that is down.
-    EveryTeller,
+    EverySyncSource,
     /// Without it, a node serves state sync to a new machine before activating the bundle that lists that machine.
-    TellAfterChange,
+    SyncAfterActivation,
     /// Without it, a new machine treats its predecessor's open attempts as its own votes, and ignores results.
-    ToldAttempts,
+    InheritedAttempts,
 }
 
 impl Cluster {
@@ -55,11 +55,11 @@ impl Cluster {
 
     /// Whether a new machine continues as if this sync source had no data.
     pub(crate) fn skips_source(&self, sync_source: &NodeName) -> bool {
-        self.disabled_guard == Some(Guard::Learning)
-            || self.disabled_guard == Some(Guard::EveryTeller) && !self.is_up(sync_source)
+        self.disabled_guard == Some(Guard::StateSync)
+            || self.disabled_guard == Some(Guard::EverySyncSource) && !self.is_up(sync_source)
     }
 
-    /// See [`Guard::ToldAttempts`].
+    /// See [`Guard::InheritedAttempts`].
     fn mishandle_inherited_attempts(&self, batch: &mut WriteBatch) {
         for write in &mut batch.writes {
             if let Write::StateSync(StateSyncWrite::Request(bound)) = write {
@@ -80,12 +80,12 @@ impl Cluster {
 
     /// Commits a write batch to a node's journal.
     pub(crate) fn write(&mut self, at: &NodeName, mut batch: WriteBatch) -> Result<(), Conflict> {
-        if self.disabled_guard == Some(Guard::ToldAttempts) {
+        if self.disabled_guard == Some(Guard::InheritedAttempts) {
             self.mishandle_inherited_attempts(&mut batch);
         }
         let node = self.nodes.get_mut(at).expect("a node");
         match self.disabled_guard {
-            Some(Guard::ClaimCheck) => {
+            Some(Guard::ConflictCheck) => {
                 match node
                     .journal
                     .commit(WriteBatch { writes: batch.writes.clone(), log_entries: batch.log_entries.clone() })
@@ -136,7 +136,7 @@ impl Cluster {
 
     /// Whether a node checks reservations against those that it has voted for or holds.
     pub(crate) fn checks_reservations(&self, at: &NodeName) -> bool {
-        self.disabled_guard != Some(Guard::ClaimCheck) && !self.votes_for_all(at)
+        self.disabled_guard != Some(Guard::ConflictCheck) && !self.votes_for_all(at)
     }
 
     /// Whether a node keeps a peer out of new sessions with a key.

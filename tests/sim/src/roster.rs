@@ -68,7 +68,7 @@ impl Cluster {
 
     fn publish(&mut self, nodes: &[RosterNode]) -> Result<(), BadRosterChange> {
         let next = Arc::new(self.world.followed_by(nodes));
-        if self.disabled_guard != Some(Guard::MayFollow) {
+        if self.disabled_guard != Some(Guard::RosterSuccession) {
             check_successor(self.world.bundle.roster(), next.bundle.roster())?;
         }
         (self.history.world, self.world) = (next.clone(), next);

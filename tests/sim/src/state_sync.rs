@@ -59,7 +59,8 @@ impl Cluster {
         requester: &NodeName,
         cursor: &[u8],
     ) -> Result<Vec<u8>, Refusal> {
-        let bundle = self.bundle_at(if self.disabled_guard == Some(Guard::TellAfterChange) { requester } else { at });
+        let bundle =
+            self.bundle_at(if self.disabled_guard == Some(Guard::SyncAfterActivation) { requester } else { at });
         let identity = machine_identity(requester, self.journal(requester).machine).verifying_key().to_string();
         let store = self.journal(at).as_store();
         let bytes =

@@ -14,7 +14,7 @@ pub enum Attack {
     /// An intent that the client has not signed.
     IntentForged,
     /// Sends different members two different intents that a client signed under one request ID.
-    IntentTwins,
+    IntentsWithSameId,
 
     // Signers and sessions.
     /// Proposes an S that excludes the leader.
@@ -54,45 +54,45 @@ pub enum Attack {
 
     // Limit reservations.
     /// Reserves nothing, although a limit applies.
-    ClaimsOmitted,
+    ReservationsOmitted,
     /// Reserves units of another limit bucket.
-    ClaimsOfAnotherLine,
+    ReservationsInWrongBucket,
     /// Reserves one unit less than the charge.
-    ClaimsShort,
+    ReservationsTooSmall,
     /// Reserves one unit more than the charge.
-    ClaimsLong,
+    ReservationsTooLarge,
     /// Reserves units beyond the limit, by overstating the bucket's budget.
-    ClaimsOfLongerLine,
+    ReservationsOverstateBudget,
     /// A shorter window, after which the same units would be free again.
-    ClaimsOfShorterWindow,
+    ReservationsWithShorterWindow,
     /// Reserves on one more limit bucket than is charged.
-    ClaimsOnMoreLines,
+    ReservationsInExtraBucket,
     /// Reserves units outside the limit bucket.
-    ClaimsOutside,
+    ReservationsOutsideBucket,
     /// Reserves nine ranges.
-    ClaimsInNinePieces,
+    ReservationsInNineRanges,
     /// Reserves ranges that overlap.
-    ClaimsOverlapThemselves,
+    ReservationsOverlap,
     /// Lists one limit bucket twice.
-    ClaimsOnOneLineTwice,
+    ReservationsRepeatBucket,
     /// Sends bytes that are not valid reservations.
-    ClaimsMalformed,
+    ReservationsMalformed,
     /// Issued six seconds ago.
-    ClaimsOfThePast,
+    ReservationsBackdated,
     /// Issued six seconds in the future.
-    ClaimsOfTheFuture,
+    ReservationsPostdated,
     /// Issued as far in the past or the future as is just allowed.
-    ClaimsAtTheEdge,
+    ReservationsAtClockTolerance,
     /// The units of an earlier request of its own.
-    ClaimsOfAnEarlierRequest,
+    ReservationsOfAnEarlierRequest,
     /// The last unit of an earlier request, and then free ones.
-    ClaimsWithOneUnitTaken,
+    ReservationsWithOneUnitTaken,
     /// Reserves at four positions for one request, where three are allowed.
-    ClaimsInFourPlaces,
+    ReservationsAtFourPositions,
     /// Sends one member different ranges.
-    ClaimsDifferForMembers,
+    ReservationsDifferForMembers,
     /// Sends one voter a different range, and then forwards its vote.
-    ClaimsDifferForVoters,
+    ReservationsDifferForVoters,
 
     // Votes.
     /// Withholds its own vote.
@@ -104,11 +104,11 @@ pub enum Attack {
     /// Passes on one vote too few.
     VotesTooFew,
     /// Passes on one voter's vote for two.
-    VotesOfOneForTwo,
+    VotesDuplicateVoter,
     /// Passes on a forged vote in a voter's name.
     VotesForged,
     /// Passes on the vote of a node that is not in the roster.
-    VotesOfStranger,
+    VotesOfUnknownNode,
     /// Passes on votes for another request.
     VotesOfAnotherRequest,
     /// Passes on votes for an earlier attempt.
@@ -116,7 +116,7 @@ pub enum Attack {
     /// Passes on votes that cannot be read.
     VotesMalformed,
     /// Passes on votes where no limit applies.
-    VotesUnasked,
+    VotesUnsolicited,
     /// Passes votes on twice.
     VotesTwice,
     /// Asks a member of S for its vote without a session, before there is one.
@@ -124,13 +124,13 @@ pub enum Attack {
     /// Asks for a vote for signers that are not the key's.
     VoteForOtherSigners,
     /// Asks for a vote without a limit reservation.
-    VoteForNoClaims,
+    VoteWithoutReservations,
 
     // Approvals.
     /// Shows members approvals other than those that the approvers signed for this request.
-    SaidToMembers,
+    WrongApprovalsToMembers,
     /// Shows such approvals to voters outside S.
-    SaidToVoters,
+    WrongApprovalsToVoters,
 
     // Results.
     /// Withholds its own partial signature.
@@ -138,7 +138,7 @@ pub enum Attack {
     /// Announces the result of another request.
     ResultOfAnother,
     /// Announces a fabricated result.
-    ResultMadeUp,
+    ResultFabricated,
     /// Announces a result with a different signature.
     ResultChanged,
     /// Announces a result with a different rule.
@@ -148,9 +148,9 @@ pub enum Attack {
     /// Leads although it knows that the key is frozen.
     Frozen,
     /// Leads with a frozen key, after sending an unfreeze certificate that only it has signed.
-    LiftByOne,
+    UnfreezeByOneNode,
     /// Leads with a frozen key, after sending an unfreeze certificate forged in the others' names.
-    LiftForged,
+    UnfreezeForged,
     /// Sends a freeze forged in another node's name.
     FreezeForged,
 }

@@ -58,7 +58,7 @@ impl Cluster {
         let sessions = match self.current_attack() {
             Attack::TwoSets => vec![(first, own.clone()), (last, own)],
             Attack::TwoSessions => vec![(first.clone(), own.clone()), (first, own)],
-            Attack::IntentTwins => vec![(first, own), (last, self.attacker().spare[1].clone())],
+            Attack::IntentsWithSameId => vec![(first, own), (last, self.attacker().spare[1].clone())],
             _ => vec![(first, own)],
         };
         for (nth, (peers, envelope)) in sessions.into_iter().enumerate() {
@@ -140,11 +140,14 @@ impl Cluster {
         let outside = plan.outside(at).clone();
         let first: Vec<_> = match self.current_attack() {
             Attack::VoteOfMember => plan.peers.iter().map(|peer| (peer, 0)).collect(),
-            Attack::IntentToVoter | Attack::BundleInVote | Attack::VoteForOtherSigners | Attack::VoteForNoClaims => {
+            Attack::IntentToVoter
+            | Attack::BundleInVote
+            | Attack::VoteForOtherSigners
+            | Attack::VoteWithoutReservations => {
                 vec![(&outside, 0)]
             }
-            Attack::ClaimsDifferForVoters => vec![(&outside, 1)],
-            Attack::ClaimsInFourPlaces => (0..4).map(|nth| (&outside, nth)).collect(),
+            Attack::ReservationsDifferForVoters => vec![(&outside, 1)],
+            Attack::ReservationsAtFourPositions => (0..4).map(|nth| (&outside, nth)).collect(),
             _ => Vec::new(),
         };
         if !first.is_empty() {
@@ -185,9 +188,9 @@ impl Cluster {
             Attack::SignersWithoutLeader => proposal.signers = all_but(at),
             Attack::SignersWithoutMember => proposal.signers = all_but(to),
             Attack::SignersDiffer if i == 1 => proposal.signers = all_but(&plan.peers[0]),
-            Attack::SaidToMembers => approvals = self.attacker().false_approvals.clone(),
+            Attack::WrongApprovalsToMembers => approvals = self.attacker().false_approvals.clone(),
             Attack::BundleStale => bundle = Digest::of(b"an older one"),
-            Attack::ClaimsDifferForMembers if i == 1 => {
+            Attack::ReservationsDifferForMembers if i == 1 => {
                 let forged = plan.forged.as_ref().expect("a limit");
                 let now = self.clock(at);
                 let elsewhere = forged.reservations.as_ref().expect("claims").buckets()[0].intervals()[0].to();
@@ -280,7 +283,7 @@ impl Cluster {
         let others: BTreeSet<NodeName> = self.world.names.iter().filter(|n| *n != at).cloned().collect();
         let attack = self.current_attack();
         let body = match attack {
-            Attack::LiftByOne | Attack::LiftForged => {
+            Attack::UnfreezeByOneNode | Attack::UnfreezeForged => {
                 let lifts =
                     self.nodes[at].journal.freezes().in_force().map(tally_signer::freeze::SignedFreeze::name).collect();
                 let own = Unfreeze { cluster, intent: Digest::of(b"nobody's"), lifts }.sign(boot.key(), boot.cert());
@@ -289,7 +292,7 @@ impl Cluster {
                     ..own.clone()
                 };
                 let messages = match attack {
-                    Attack::LiftByOne => vec![own.clone(); 2],
+                    Attack::UnfreezeByOneNode => vec![own.clone(); 2],
                     _ => others.iter().map(impersonate).collect(),
                 };
                 Body::Unfreeze { certificate: Arc::new(UnfreezeCertificate { votes: messages }) }

@@ -108,7 +108,7 @@ impl Cluster {
         body: Vec<u8>,
     ) {
         let at = self.attacker().node.clone();
-        let verdicts = if self.current_attack() == Attack::SaidToVoters {
+        let verdicts = if self.current_attack() == Attack::WrongApprovalsToVoters {
             self.attacker().false_approvals.clone()
         } else {
             verdicts

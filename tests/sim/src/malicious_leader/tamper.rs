@@ -26,7 +26,7 @@ impl Cluster {
             (Attack::PartialWithheld, Message::Partial(_)) => Vec::new(),
             (Attack::VotesWithheldFromOne, Message::Votes(_)) if self.is_last(key, to) => Vec::new(),
             (Attack::VotesTwice, Message::Votes(_)) => vec![original.clone(), original],
-            (Attack::VotesUnasked, Message::Statement(own)) => vec![original, write(&Message::Votes(vec![own]))],
+            (Attack::VotesUnsolicited, Message::Statement(own)) => vec![original, write(&Message::Votes(vec![own]))],
             (_, Message::Votes(votes)) => vec![write(&Message::Votes(self.tampered_votes(attack, key, votes)))],
             _ => vec![original],
         }
@@ -42,11 +42,11 @@ impl Cluster {
     fn tampered_votes(&mut self, attack: Attack, key: SessionKey, mut votes: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let replaced = match attack {
             Attack::VotesTooFew => None,
-            Attack::VotesOfOneForTwo => votes.first().cloned(),
+            Attack::VotesDuplicateVoter => votes.first().cloned(),
             Attack::VotesForged => Some(self.forged_vote(votes.last().expect("a vote"))),
-            Attack::VotesOfStranger => Some(self.outsider_vote(votes.last().expect("a vote"))),
+            Attack::VotesOfUnknownNode => Some(self.outsider_vote(votes.last().expect("a vote"))),
             Attack::VotesMalformed => Some(vec![0xff; 40]),
-            Attack::ClaimsDifferForVoters => {
+            Attack::ReservationsDifferForVoters => {
                 let led: &LedSession = &self.attacker().sessions[&key];
                 Some(led.early_votes.first().expect("a vote that was asked for first").clone())
             }
@@ -124,7 +124,7 @@ impl Cluster {
             }
             Attack::BundleInVote => VoteBody { bundle: Digest::of(b"an older one"), ..vote },
             Attack::VoteForOtherSigners => VoteBody { signers: twice(&vote.signers[0]), ..vote },
-            Attack::VoteForNoClaims => VoteBody { reservations: None, ..vote },
+            Attack::VoteWithoutReservations => VoteBody { reservations: None, ..vote },
             _ => self.shifted_vote(&vote, nth),
         };
         let (envelope, body) = (Arc::new(envelope), Arc::new(vote.to_bytes()));
@@ -147,7 +147,7 @@ impl Cluster {
             // Each signer set receives only its own result.
             Attack::TwoSets if !members.contains(to) => return None,
             Attack::ResultOfAnother => return Some(self.attacker().recorded.result.clone()),
-            Attack::ResultMadeUp => return Some(vec![1, 2, 3]),
+            Attack::ResultFabricated => return Some(vec![1, 2, 3]),
             Attack::ResultChanged => {
                 if let Some(signature) = &mut other.signature {
                     signature.bytes[40] ^= 1;

@@ -250,8 +250,8 @@ fn s_2_2_13_leader_that_forges_replays_or_withholds_approvals_gets_no_signature(
             for nth in 0..invalid_approvals(genesis, &MaliciousRun::new(genesis, seed)).len() {
                 let mut run = MaliciousRun::new(genesis, seed);
                 let (what, false_approvals, expected) = invalid_approvals(genesis, &run).swap_remove(nth);
-                let mut attacks = vec![Attack::SaidToMembers];
-                attacks.extend(genesis.world.limit.is_some().then_some(Attack::SaidToVoters));
+                let mut attacks = vec![Attack::WrongApprovalsToMembers];
+                attacks.extend(genesis.world.limit.is_some().then_some(Attack::WrongApprovalsToVoters));
                 let attack = attacks[seed as usize % attacks.len()];
                 let reasons = run.lead(attack, false_approvals);
                 assert!(reasons.contains(&expected), "{attack:?} {what}, SIM_SEED={seed}: {reasons:?}");

@@ -25,7 +25,7 @@ const STAGES: [Stage; 4] = [Stage::Hello, Stage::Offline, Stage::Vote, Stage::Co
 
 const BEHAVIOURS: [(Behaviour, Blame, &str); 21] = [
     (Behaviour::EquivocateHello, Nobody, "Mismatch"),
-    (Behaviour::WrongAbout, Nobody, "Mismatch"),
+    (Behaviour::WrongSubject, Nobody, "Mismatch"),
     (Behaviour::FlipEcho, Nobody, "Mismatch"),
     (Behaviour::Malformed, Named, "malformed message"),
     (Behaviour::Oversized, Named, "Oversized"),
@@ -128,7 +128,7 @@ fn behaviours() -> Vec<(Behaviour, Blame, &'static str)> {
     for stage in STAGES {
         all.push((Behaviour::SilentAt(stage), Missing, "Silent"));
         all.push((Behaviour::AbortAt(stage), Nobody, "PeerAborted"));
-        all.push((Behaviour::BabbleAt(stage), Named, "PeerAborted"));
+        all.push((Behaviour::InvalidAbortAt(stage), Named, "PeerAborted"));
     }
     all
 }
@@ -229,7 +229,7 @@ fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
         cluster.set_faults(Faults::NONE);
         cluster.heal(None);
         cluster.corrupt(malicious);
-        cluster.misbehave(Behaviour::StartAnew);
+        cluster.misbehave(Behaviour::RestartWithoutAbandoning);
         let call = cluster.call(malicious, &requests[0]);
         cluster.run();
         let refusal = cluster.response(call).unwrap().as_ref().unwrap_err();

@@ -59,7 +59,7 @@ const ATTACKS: [(Attack, Reaction); 64] = [
     (Attack::IntentToMember, Differs("Mismatch")),
     (Attack::IntentToVoter, Logged(VIOLATION, "does not match this node's own decision")),
     (Attack::IntentForged, No(Reason::IntentSignature, "")),
-    (Attack::IntentTwins, No(Reason::RequestIdConflict, "")),
+    (Attack::IntentsWithSameId, No(Reason::RequestIdConflict, "")),
     (Attack::SignersWithoutLeader, Logged(Reason::ParameterRange, "")),
     (Attack::SignersWithoutMember, Logged(Reason::ParameterRange, "")),
     (Attack::SignersDiffer, Differs("Mismatch")),
@@ -75,49 +75,49 @@ const ATTACKS: [(Attack, Reaction); 64] = [
     (Attack::PromiseBroken, Nothing),
     (Attack::BundleStale, No(Reason::BundleMismatch, "")),
     (Attack::BundleInVote, Logged(VIOLATION, "does not match this node's own decision")),
-    (Attack::ClaimsOmitted, Logged(VIOLATION, "applies but has no reservation")),
-    (Attack::ClaimsOfAnotherLine, Logged(VIOLATION, "applies but has no reservation")),
-    (Attack::ClaimsShort, Logged(VIOLATION, "does not match this node's charge")),
-    (Attack::ClaimsLong, Logged(VIOLATION, "does not match this node's charge")),
-    (Attack::ClaimsOfLongerLine, Logged(VIOLATION, "does not match this node's charge")),
-    (Attack::ClaimsOfShorterWindow, Logged(VIOLATION, "does not match this node's charge")),
-    (Attack::ClaimsOnMoreLines, Logged(VIOLATION, "cover more limit buckets")),
-    (Attack::ClaimsOutside, Logged(Reason::Malformed, "claims")),
-    (Attack::ClaimsInNinePieces, Logged(Reason::Malformed, "claims")),
-    (Attack::ClaimsOverlapThemselves, Logged(Reason::Malformed, "claims")),
-    (Attack::ClaimsOnOneLineTwice, Logged(Reason::Malformed, "claims")),
-    (Attack::ClaimsMalformed, Logged(Reason::Malformed, "claims")),
-    (Attack::ClaimsOfThePast, Logged(Reason::ClockSkew, "away from this node's clock")),
-    (Attack::ClaimsOfTheFuture, Logged(Reason::ClockSkew, "away from this node's clock")),
-    (Attack::ClaimsAtTheEdge, Nothing),
-    (Attack::ClaimsOfAnEarlierRequest, No(Reason::Contention, "")),
-    (Attack::ClaimsWithOneUnitTaken, No(Reason::Contention, "")),
-    (Attack::ClaimsInFourPlaces, No(Reason::VelocityLimit, "three times")),
-    (Attack::ClaimsDifferForMembers, Differs("Mismatch")),
-    (Attack::ClaimsDifferForVoters, Named("differs from this node's vote")),
+    (Attack::ReservationsOmitted, Logged(VIOLATION, "applies but has no reservation")),
+    (Attack::ReservationsInWrongBucket, Logged(VIOLATION, "applies but has no reservation")),
+    (Attack::ReservationsTooSmall, Logged(VIOLATION, "does not match this node's charge")),
+    (Attack::ReservationsTooLarge, Logged(VIOLATION, "does not match this node's charge")),
+    (Attack::ReservationsOverstateBudget, Logged(VIOLATION, "does not match this node's charge")),
+    (Attack::ReservationsWithShorterWindow, Logged(VIOLATION, "does not match this node's charge")),
+    (Attack::ReservationsInExtraBucket, Logged(VIOLATION, "cover more limit buckets")),
+    (Attack::ReservationsOutsideBucket, Logged(Reason::Malformed, "claims")),
+    (Attack::ReservationsInNineRanges, Logged(Reason::Malformed, "claims")),
+    (Attack::ReservationsOverlap, Logged(Reason::Malformed, "claims")),
+    (Attack::ReservationsRepeatBucket, Logged(Reason::Malformed, "claims")),
+    (Attack::ReservationsMalformed, Logged(Reason::Malformed, "claims")),
+    (Attack::ReservationsBackdated, Logged(Reason::ClockSkew, "away from this node's clock")),
+    (Attack::ReservationsPostdated, Logged(Reason::ClockSkew, "away from this node's clock")),
+    (Attack::ReservationsAtClockTolerance, Nothing),
+    (Attack::ReservationsOfAnEarlierRequest, No(Reason::Contention, "")),
+    (Attack::ReservationsWithOneUnitTaken, No(Reason::Contention, "")),
+    (Attack::ReservationsAtFourPositions, No(Reason::VelocityLimit, "three times")),
+    (Attack::ReservationsDifferForMembers, Differs("Mismatch")),
+    (Attack::ReservationsDifferForVoters, Named("differs from this node's vote")),
     (Attack::OwnVoteWithheld, Missing("vote")),
     (Attack::VotesWithheld, Missing("quorum")),
     (Attack::VotesWithheldFromOne, Stalled),
     (Attack::VotesTooFew, Named("too few votes")),
-    (Attack::VotesOfOneForTwo, Named("too few votes")),
+    (Attack::VotesDuplicateVoter, Named("too few votes")),
     (Attack::VotesForged, Named("signature does not verify")),
-    (Attack::VotesOfStranger, Named("not in the roster")),
+    (Attack::VotesOfUnknownNode, Named("not in the roster")),
     (Attack::VotesOfAnotherRequest, Named("differs from this node's vote")),
     (Attack::VotesOfAnotherAttempt, Named("differs from this node's vote")),
     (Attack::VotesMalformed, Named("malformed vote")),
-    (Attack::VotesUnasked, Named("Violation")),
+    (Attack::VotesUnsolicited, Named("Violation")),
     (Attack::VotesTwice, Named("Violation")),
     (Attack::VoteOfMember, Logged(VIOLATION, "a signer may vote only inside the signing session")),
     (Attack::VoteForOtherSigners, Logged(VIOLATION, "signer set is not valid for this key")),
-    (Attack::VoteForNoClaims, Logged(VIOLATION, "applies but has no reservation")),
+    (Attack::VoteWithoutReservations, Logged(VIOLATION, "applies but has no reservation")),
     (Attack::PartialWithheld, Missing("combine")),
     (Attack::ResultOfAnother, Unbelieved),
-    (Attack::ResultMadeUp, Unbelieved),
+    (Attack::ResultFabricated, Unbelieved),
     (Attack::ResultChanged, Unbelieved),
     (Attack::ResultByAnotherRule, Unbelieved),
     (Attack::Frozen, Logged(Reason::Frozen, "")),
-    (Attack::LiftByOne, Logged(Reason::Frozen, "")),
-    (Attack::LiftForged, Logged(Reason::Frozen, "")),
+    (Attack::UnfreezeByOneNode, Logged(Reason::Frozen, "")),
+    (Attack::UnfreezeForged, Logged(Reason::Frozen, "")),
     (Attack::FreezeForged, Nothing),
 ];
 
@@ -126,16 +126,16 @@ fn applies(attack: Attack, genesis: &Genesis) -> bool {
     let (limit, t) = (genesis.world.limit.is_some(), genesis.created.record.threshold.t());
     let witnesses = genesis.world.names.len() > genesis.world.signers;
     match attack {
-        Attack::SignersDiffer | Attack::ClaimsDifferForMembers | Attack::VotesWithheldFromOne => t > 2,
+        Attack::SignersDiffer | Attack::ReservationsDifferForMembers | Attack::VotesWithheldFromOne => t > 2,
         // A request without a limit needs only two signers, so each intent could get its own votes. `SECURITY.md`
         // documents this.
-        Attack::IntentTwins => limit,
-        Attack::VotesUnasked => !limit,
+        Attack::IntentsWithSameId => limit,
+        Attack::VotesUnsolicited => !limit,
         // These need two votes from outside the signer set.
-        Attack::VotesOfOneForTwo | Attack::ClaimsDifferForVoters => limit && witnesses,
+        Attack::VotesDuplicateVoter | Attack::ReservationsDifferForVoters => limit && witnesses,
         Attack::IntentToVoter | Attack::BundleInVote => limit,
         Attack::OwnVoteWithheld => true,
-        attack => limit || !["Claims", "Vote"].iter().any(|of| format!("{attack:?}").starts_with(of)),
+        attack => limit || !["Reservations", "Vote"].iter().any(|of| format!("{attack:?}").starts_with(of)),
     }
 }
 
@@ -144,7 +144,7 @@ fn expected_reaction(attack: Attack, expected: Reaction, genesis: &Genesis) -> R
     let to_spare = genesis.world.limit.is_none() || genesis.world.names.len() == genesis.world.signers + 2;
     match attack {
         // While one signer set signs, its votes are unavailable for the other set's quorum.
-        Attack::TwoSets | Attack::IntentTwins if !to_spare => No(Reason::Contention, ""),
+        Attack::TwoSets | Attack::IntentsWithSameId if !to_spare => No(Reason::Contention, ""),
         _ => expected,
     }
 }
@@ -200,7 +200,7 @@ impl<'a> Run<'a> {
         if let Some((name, copy)) = copy {
             self.cluster.restore(&name, copy);
         }
-        if matches!(attack, Attack::Frozen | Attack::LiftByOne | Attack::LiftForged) {
+        if matches!(attack, Attack::Frozen | Attack::UnfreezeByOneNode | Attack::UnfreezeForged) {
             let key = Scope::Key(KeyName::parse(NOTES).unwrap());
             let at = self.honest_nodes().remove(0);
             self.cluster.freeze(&at, &self.genesis.world.freeze(100, &key));
@@ -287,7 +287,7 @@ impl<'a> Run<'a> {
             Proved(_) => self.signed,
         };
         // A surplus message may arrive after the session has ended.
-        let more = matches!(self.attack, Attack::VotesTwice | Attack::VotesUnasked | Attack::TwoSessions);
+        let more = matches!(self.attack, Attack::VotesTwice | Attack::VotesUnsolicited | Attack::TwoSessions);
         let holds = holds || more && self.signed && failures.is_empty();
         assert!(holds, "{what}: {expected:?}, {failures:#?}\n{:#?}", self.cluster.honest_responses());
     }
@@ -312,7 +312,7 @@ impl<'a> Run<'a> {
         // More than is left of the limit, where there is one.
         self.requests.extend((4..=6).map(|id| self.genesis.world.note(id, "of twenty characters")));
         let mut due = self.requests.clone();
-        if self.attack == Attack::IntentTwins {
+        if self.attack == Attack::IntentsWithSameId {
             // A client that signs two intents under one id deserves no answer.
             due.remove(1);
         }

@@ -37,7 +37,7 @@ fn assert_guard_needed(guard: Guard, witnesses: u8, schedule: impl Fn(&mut Clust
 /// The witness misses A. Node 3 is replaced while node 2, the only honest node that knows of A, is unreachable.
 #[test]
 fn skipping_state_sync_or_using_too_few_sources_spends_a_unit_twice() {
-    for guard in [Guard::Learning, Guard::EveryTeller] {
+    for guard in [Guard::StateSync, Guard::EverySyncSource] {
         assert_guard_needed(guard, 1, |cluster, genesis, [a, b]| {
             submit(cluster, &[2, 1, 3], a).unwrap();
             cluster.assign_machine(&n(3)).unwrap();
@@ -56,7 +56,7 @@ fn skipping_state_sync_or_using_too_few_sources_spends_a_unit_twice() {
 /// The second new machine does sync state, but the first has nothing to pass on.
 #[test]
 fn skipping_state_sync_among_three_nodes_breaks_the_next_replacement() {
-    assert_guard_needed(Guard::Learning, 0, |cluster, genesis, [a, b]| {
+    assert_guard_needed(Guard::StateSync, 0, |cluster, genesis, [a, b]| {
         submit(cluster, &[2, 1, 3], a).unwrap();
         replace(cluster, 2);
         cluster.install_share(&n(2), genesis);
@@ -70,7 +70,7 @@ fn skipping_state_sync_among_three_nodes_breaks_the_next_replacement() {
 /// Node 2 reports no commitments in state sync, and then votes together with the supposedly lost machine.
 #[test]
 fn serving_state_sync_under_the_old_bundle_spends_a_unit_twice() {
-    assert_guard_needed(Guard::TellAfterChange, 1, |cluster, genesis, [a, b]| {
+    assert_guard_needed(Guard::SyncAfterActivation, 1, |cluster, genesis, [a, b]| {
         cluster.assign_machine(&n(3)).unwrap();
         run_only(cluster, &[2, 3]);
         assert!(!cluster.sync_state(&n(3)));
@@ -126,7 +126,7 @@ fn two_nodes_replace_each_other_unless_there_is_a_witness() {
 /// The witness misses A, node 3 leaves, and node 2 is lost.
 #[test]
 fn shrunken_roster_must_not_lose_the_last_node_that_knows_a_request() {
-    assert_guard_needed(Guard::MayFollow, 1, |cluster, genesis, [a, b]| {
+    assert_guard_needed(Guard::RosterSuccession, 1, |cluster, genesis, [a, b]| {
         submit(cluster, &[2, 1, 3], a).unwrap();
         cluster.remove_node(&n(3)).unwrap();
         match cluster.assign_machine(&n(2)) {
@@ -165,7 +165,7 @@ fn abandoning_on_behalf_of_the_lost_machine_allows_a_second_signature() {
         assert!(submit(&mut with, up, &request).is_err(), "{up:?}");
     }
     assert_eq!(with.history.violations, [""; 0]);
-    let (mut without, first) = signed_by_lost_machine(&request, false, Some(Guard::ToldAttempts));
+    let (mut without, first) = signed_by_lost_machine(&request, false, Some(Guard::InheritedAttempts));
     assert_ne!(submit(&mut without, &[1, 2, 3], &request).unwrap(), first);
     assert_eq!(without.history.violations[0], "node-3 promises to abandon what it released");
 }
@@ -181,7 +181,7 @@ fn new_machine_that_ignores_a_result_signs_again_with_the_node_that_missed_it() 
     with.skip_to(with.now().plus(3_600_000));
     assert_eq!(submit(&mut with, &[3, 1], &request), Ok(first));
     assert_eq!(with.history.violations, [""; 0]);
-    let (mut without, first) = signed_by_lost_machine(&request, true, Some(Guard::ToldAttempts));
+    let (mut without, first) = signed_by_lost_machine(&request, true, Some(Guard::InheritedAttempts));
     assert_ne!(submit(&mut without, &[2, 3], &request).unwrap(), first);
     assert!(without.history.violations[0].starts_with("I2:"));
 }
