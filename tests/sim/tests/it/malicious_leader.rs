@@ -376,7 +376,7 @@ fn run_attacks(genesis: &Genesis, runs: u64) {
         };
         failed.extend(
             seeds(from, runs)
-                .filter(|seed| std::panic::catch_unwind(|| run_seed(*seed)).is_err())
+                .filter(|seed| std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run_seed(*seed))).is_err())
                 .map(|seed| (attack, seed)),
         );
     }
