@@ -1,0 +1,197 @@
+//! The Cedar vocabulary of rules: the built-in schema, and a bundle's entities.
+
+mod fields;
+
+pub(crate) use fields::{ALLOWANCE_METHODS, Form, SERVICES, TRANSFER_METHODS, TYPES, form_of};
+
+use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
+use crate::error::Problem;
+use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::str::FromStr;
+use std::sync::{Arc, LazyLock};
+use tally_domain::Edition;
+use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT};
+use tally_domain::roster::Roster;
+
+/// The built-in Cedar schema for rules. A bundle extends it with the functions of its contracts.
+pub const SCHEMA: &str = include_str!("../schema.cedarschema");
+
+/// Marks the start of the non-signing actions in the schema. They get no attestations, above all so that no risk
+/// provider can block a freeze.
+const FIRST_NON_SIGNING_ACTION: &str = "action \"create_key\"";
+
+/// The field that every context has.
+const NOW: &str = "now: Now";
+
+/// The methods that facts have: functions that are called, and types of typed data. `transfer` is for native coins,
+/// too. Coins that are sent along with a call have the method of the call.
+pub(crate) const METHODS: &[&str] = &[
+    "transfer",
+    CANCEL_NONCE,
+    "transferFrom",
+    "safeTransferFrom",
+    "safeBatchTransferFrom",
+    "approve",
+    "permit",
+    "setApprovalForAll",
+    "multicall",
+    "Permit",
+    "PermitForAll",
+    "PermitSingle",
+    "PermitBatch",
+    "PermitTransferFrom",
+    "PermitBatchTransferFrom",
+    "PermitWitnessTransferFrom",
+    "PermitBatchWitnessTransferFrom",
+];
+
+/// The methods that only Bitcoin and Solana have.
+pub(crate) const SPEND_METHODS: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT];
+
+/// The schema, read once, and its entity types.
+pub(crate) struct Vocabulary {
+    pub(crate) schema: Arc<Schema>,
+    /// The same schema with optional attestations, for validating requests. `None` if there are no risk providers.
+    lenient: Option<Arc<Schema>>,
+    /// The schema's text.
+    pub(crate) text: String,
+    client: EntityTypeName,
+    group: EntityTypeName,
+    key: EntityTypeName,
+    domain: EntityTypeName,
+    address: EntityTypeName,
+    account: EntityTypeName,
+    list: EntityTypeName,
+    action: EntityTypeName,
+}
+
+/// Parses a bundle's schema. This is a large part of the cost of loading a bundle, so all bundles without contracts and
+/// risk providers share one parsed copy of [`SCHEMA`].
+fn parse_schema(text: &str) -> Option<Arc<Schema>> {
+    fn parse(text: &str) -> Option<Arc<Schema>> {
+        Schema::from_cedarschema_str(text).ok().map(|(schema, _)| Arc::new(schema))
+    }
+    static BUILT_IN: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(SCHEMA));
+    if text == SCHEMA { BUILT_IN.clone() } else { parse(text) }
+}
+
+impl Vocabulary {
+    pub(crate) fn new(contracts: &Contracts, providers: &RiskProviders) -> Result<Self, Problem> {
+        let internal = |what| Problem::Internal { what };
+        let (signing, others) = SCHEMA.split_once(FIRST_NON_SIGNING_ACTION).ok_or(internal("schema"))?;
+        let text = |optional: &str| {
+            let records =
+                providers.iter().map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
+            let fields = records.collect::<String>() + NOW;
+            let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
+            format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")
+        };
+        let read = |text: &str| parse_schema(text).ok_or(internal("schema"));
+        let lenient = (!providers.is_empty()).then(|| read(&text("?"))).transpose()?;
+        let text = text("");
+        let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));
+        Ok(Self {
+            schema: read(&text)?,
+            lenient,
+            text,
+            client: kind("Client")?,
+            group: kind("Group")?,
+            key: kind("Key")?,
+            domain: kind("Domain")?,
+            address: kind("Address")?,
+            account: kind("Account")?,
+            list: kind("List")?,
+            action: kind("Action")?,
+        })
+    }
+
+    /// The schema that the facts of a request must fit.
+    pub(crate) fn request_schema(&self) -> &Schema {
+        self.lenient.as_ref().unwrap_or(&self.schema)
+    }
+
+    pub(crate) fn client(&self, id: &str) -> EntityUid {
+        uid(&self.client, id)
+    }
+
+    pub(crate) fn key(&self, name: &str) -> EntityUid {
+        uid(&self.key, name)
+    }
+
+    pub(crate) fn domain(&self, name: &str) -> EntityUid {
+        uid(&self.domain, name)
+    }
+
+    pub(crate) fn address(&self, address: &str) -> EntityUid {
+        uid(&self.address, address)
+    }
+
+    pub(crate) fn account(&self, account: &str) -> EntityUid {
+        uid(&self.account, account)
+    }
+
+    pub(crate) fn action(&self, name: &str) -> EntityUid {
+        uid(&self.action, name)
+    }
+
+    /// Whether the schema has this action.
+    pub(crate) fn has_action(&self, name: &str) -> bool {
+        self.schema.actions().any(|action| *action == self.action(name))
+    }
+
+    /// Whether an account is in a list of these entities.
+    pub(crate) fn has_account(&self, entities: &Entities, list: &str, account: &str) -> bool {
+        entities.is_ancestor_of(&uid(&self.list, list), &self.account(account))
+    }
+
+    /// Builds the entities: clients in their groups, and addresses and accounts in their lists. Any other entity
+    /// belongs to no group or list.
+    pub(crate) fn entities(
+        &self,
+        edition: Edition,
+        roster: &Roster,
+        groups: &BTreeSet<String>,
+        lists: &Lists,
+    ) -> Result<Entities, Problem> {
+        let mut lists_of: BTreeMap<EntityUid, HashSet<EntityUid>> = BTreeMap::new();
+        let listed = |entry: &ListEntry| match entry {
+            ListEntry::Address(address) => self.address(address),
+            ListEntry::Account(account) if edition >= Edition::Two => self.account(account.canonical().as_str()),
+            ListEntry::Account(account) => self.account(account.as_str()),
+        };
+        for (name, entries) in lists {
+            for entry in entries {
+                lists_of.entry(listed(entry)).or_default().insert(uid(&self.list, name));
+            }
+        }
+        let without_parents = |id| Entity::new_no_attrs(id, HashSet::new());
+        let clients = roster.clients.iter().map(|c| {
+            let parents = c.groups.iter().map(|g| uid(&self.group, g)).collect();
+            Entity::new_no_attrs(self.client(c.id.as_str()), parents)
+        });
+        let all = clients
+            .chain(groups.iter().map(|g| without_parents(uid(&self.group, g))))
+            .chain(lists.keys().map(|l| without_parents(uid(&self.list, l))))
+            .chain(lists_of.into_iter().map(|(entry, parents)| Entity::new_no_attrs(entry, parents)));
+        Entities::from_entities(all, Some(&self.schema)).map_err(|_| Problem::Internal { what: "entities" })
+    }
+}
+
+fn uid(kind: &EntityTypeName, id: &str) -> EntityUid {
+    EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
+}
+
+/// The exact integer and transaction-wide fields of `context.tx`. Nodes of the first release do not know them.
+pub(crate) const EXACT_FIELDS: [&str; 10] = [
+    "units",
+    "total_units",
+    "fee_units",
+    "fee_rate",
+    "change_units",
+    "inputs",
+    "payees",
+    "lock_time",
+    "memo",
+    "durable",
+];

@@ -1,0 +1,162 @@
+//! The freezes that a node knows, and the checks that enforce them.
+
+use crate::boot::BootIdentity;
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_audit::event::EventBody;
+use tally_domain::boot::{BootCert, SignedMessage};
+use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
+use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
+use tally_domain::roster::Roster;
+use tally_domain::{Freeze, FreezeName, KeyName, NodeName, Reason, Refusal, Scope, UnixMillis};
+
+/// All freezes that a node knows. A lifted freeze stays lifted. Retirement acts like a permanent freeze, so retired
+/// keys are tracked here too.
+#[derive(Debug, Clone, Default)]
+pub struct Freezes {
+    known: BTreeMap<FreezeName, FreezeEntry>,
+    retired: BTreeSet<KeyName>,
+}
+
+/// The known state of one freeze.
+#[derive(Debug, Clone)]
+enum FreezeEntry {
+    InForce(Box<SignedFreeze>),
+    Lifted,
+}
+
+impl Freezes {
+    /// Refuses the use of a key that is retired or frozen.
+    ///
+    /// # Errors
+    /// `KEY_RETIRED`; as [`Self::check_unfrozen`].
+    pub fn check(&self, key: &KeyName) -> Result<(), Refusal> {
+        if self.is_retired(key) { Err(Reason::KeyRetired.into()) } else { self.check_unfrozen(key) }
+    }
+
+    /// Whether the key is retired or destroyed.
+    pub fn is_retired(&self, key: &KeyName) -> bool {
+        self.retired.contains(key)
+    }
+
+    /// Notes a retirement, after it is durable.
+    pub fn note_retired(&mut self, key: KeyName) {
+        self.retired.insert(key);
+    }
+
+    /// Refuses a key that a freeze in force covers.
+    ///
+    /// # Errors
+    /// `FROZEN` with scope, who froze, and the freeze's id.
+    pub fn check_unfrozen(&self, key: &KeyName) -> Result<(), Refusal> {
+        match self.in_force().find(|frozen| frozen.freeze.scope.covers(key)) {
+            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses key creation while the cluster is frozen. A single-key freeze cannot apply to a new key.
+    ///
+    /// # Errors
+    /// `FROZEN` if the cluster is frozen.
+    pub fn check_key_creation(&self) -> Result<(), Refusal> {
+        match self.in_force().find(|frozen| frozen.freeze.scope == Scope::All) {
+            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether this node knows the freeze, in force or lifted.
+    pub fn contains(&self, name: &FreezeName) -> bool {
+        self.known.contains_key(name)
+    }
+
+    /// Whether the freeze has been lifted.
+    pub fn is_lifted(&self, name: &FreezeName) -> bool {
+        matches!(self.known.get(name), Some(FreezeEntry::Lifted))
+    }
+
+    /// The scope of the freeze, while it is in force.
+    pub fn scope(&self, name: &FreezeName) -> Option<&Scope> {
+        match self.known.get(name)? {
+            FreezeEntry::InForce(frozen) => Some(&frozen.freeze.scope),
+            FreezeEntry::Lifted => None,
+        }
+    }
+
+    /// Returns the active freezes, ordered by imposing node and ID.
+    pub fn in_force(&self) -> impl Iterator<Item = &SignedFreeze> {
+        self.known.values().filter_map(|known| match known {
+            FreezeEntry::InForce(frozen) => Some(&**frozen),
+            FreezeEntry::Lifted => None,
+        })
+    }
+
+    /// Refuses another freeze from a node that has too many active ones. Key freezes and cluster freezes have separate
+    /// quotas, so the cluster can still be frozen when the key quota is used up. The node's `former` machines are also
+    /// counted separately, so that their keys cannot exhaust the current machine's quota.
+    ///
+    /// # Errors
+    /// `OVERLOADED`.
+    pub fn check_quota(&self, by: &NodeName, scope: &Scope, roster: &Roster, former: bool) -> Result<(), Refusal> {
+        let same = |frozen: &&SignedFreeze| {
+            frozen.by == *by && frozen.freeze.scope.as_str() == scope.as_str() && frozen.is_former(roster) == former
+        };
+        if self.in_force().filter(same).count() < IN_FORCE_MAX {
+            return Ok(());
+        }
+        let detail =
+            format!("{by} already has {IN_FORCE_MAX} active freezes; freeze the whole cluster, or use another node");
+        Err(Refusal::new(Reason::Overloaded).with("detail", detail))
+    }
+
+    /// Notes a freeze, after it is durable. A known freeze keeps its state.
+    pub fn note(&mut self, frozen: SignedFreeze) {
+        self.known.entry(frozen.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(frozen)));
+    }
+
+    /// Notes the freezes that a majority has lifted, after that is durable.
+    pub fn lift(&mut self, unfreeze: &Unfreeze) {
+        unfreeze.lifts.iter().for_each(|name| self.note_lifted(name.clone()));
+    }
+
+    /// Notes that one freeze is lifted.
+    pub fn note_lifted(&mut self, name: FreezeName) {
+        self.known.insert(name, FreezeEntry::Lifted);
+    }
+}
+
+/// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
+#[derive(Debug, Clone)]
+pub struct SignedFreeze {
+    /// The node that imposed the freeze.
+    pub by: NodeName,
+    /// Its content.
+    pub freeze: Freeze,
+    /// The node's signed message.
+    pub message: SignedMessage,
+}
+
+impl SignedFreeze {
+    /// Whether the machine that imposed the freeze is no longer a member of the cluster.
+    pub fn is_former(&self, roster: &Roster) -> bool {
+        self.message.boot_cert.as_ref().is_some_and(|cert| BootCert::verify(cert, roster).is_err())
+    }
+
+    /// Its name: the node that made it, and its id.
+    pub fn name(&self) -> FreezeName {
+        FreezeName { by: self.by.clone(), id: self.freeze.id }
+    }
+
+    /// Returns the write batch that enforces and logs the freeze on this node.
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+        let write = FreezeWrite::Put {
+            name: self.name(),
+            scope: self.freeze.scope.clone(),
+            message: self.message.encode_to_vec(),
+            at: now,
+        };
+        let entry = boot.log_entry(now, EventBody::Frozen { message: self.message.clone() });
+        WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
+    }
+}

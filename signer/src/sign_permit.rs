@@ -1,0 +1,181 @@
+//! Decodes a request to sign with a threshold key, and evaluates the policy for it.
+
+pub(crate) mod payload;
+
+use crate::approval::{ApprovalQuery, PermittedBy};
+use crate::exclusion_key::exclusion_key;
+use crate::freeze_ledger::Freezes;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action};
+use tally_chains::{Decoded, Jobs};
+use tally_domain::dsse::Envelope;
+use tally_domain::facts::Facts;
+use tally_domain::key::{KeyRecord, KeyState};
+use tally_domain::reservation::Claimant;
+use tally_domain::{Action, Charge, Digest, Intent, Reason, Refusal, UnixMillis};
+use tally_mpc::derive;
+use tally_policy::Bundle;
+
+/// A signing request as this node decodes it: the key, the facts and the data to sign. The policy has not been
+/// evaluated yet.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct SignRequest {
+    verified: VerifiedIntent,
+    record: KeyRecord,
+    facts: Facts,
+    jobs: Jobs,
+    account_nonce: Option<u64>,
+    /// Id of the charged effect, if it can happen only once, whichever request asks for it.
+    exclusion_key: Option<Digest>,
+}
+
+impl SignRequest {
+    /// The same request under another epoch of its key.
+    pub(crate) fn in_epoch(&self, record: &KeyRecord) -> Self {
+        Self { record: record.clone(), ..self.clone() }
+    }
+
+    /// The request.
+    pub fn verified(&self) -> &VerifiedIntent {
+        &self.verified
+    }
+
+    /// The intent.
+    pub fn intent(&self) -> &Intent {
+        self.verified.intent()
+    }
+
+    /// The key.
+    pub fn record(&self) -> &KeyRecord {
+        &self.record
+    }
+
+    /// The facts that this node decoded.
+    pub fn facts(&self) -> &Facts {
+        &self.facts
+    }
+
+    /// The signatures to make.
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
+    /// One digest that stands for what is to be signed, for votes and session ids.
+    pub fn digest_to_sign(&self) -> Digest {
+        self.jobs.digest()
+    }
+
+    /// Id of the effect that this request can cause only once, if there is one.
+    fn derive_exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
+        let sender = || sender(&self.record, self.intent());
+        exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+    }
+}
+
+/// The public key that a request is signed with.
+pub(crate) fn sender(record: &KeyRecord, intent: &Intent) -> Option<Vec<u8>> {
+    derive(record.scheme, &record.public_key, &record.chain_code, &intent.path).ok().map(|key| key.public_key)
+}
+
+/// Decodes a request to sign against its key: state, purpose, path, content.
+///
+/// # Errors
+/// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `KEY_PURPOSE`, `KEY_SCHEME`, `PARAMETER_RANGE`, `TX_UNPARSEABLE`, `TX_TYPE`,
+/// `TYPED_DATA_INVALID`, `CHAIN_MISMATCH`, `MALFORMED`.
+pub fn subject(verified: VerifiedIntent, key: Option<(&KeyRecord, KeyState)>) -> Result<SignRequest, Refusal> {
+    let intent = verified.intent();
+    expect_action(intent, Action::Sign)?;
+    let (record, state) = owned_key(intent, key)?;
+    if state != KeyState::Active {
+        return Err(Reason::KeyNotActive.into());
+    }
+    let Decoded { facts, jobs, account_nonce } = payload::for_threshold_key(verified.edition(), intent, record)?;
+    Ok(SignRequest { record: record.clone(), facts, jobs, account_nonce, exclusion_key: None, verified })
+}
+
+/// The key, if the intent names it and the intent's tenant owns it. Another tenant's key is refused as if it did not
+/// exist.
+fn owned_key<'a>(
+    intent: &Intent,
+    key: Option<(&'a KeyRecord, KeyState)>,
+) -> Result<(&'a KeyRecord, KeyState), Refusal> {
+    let owned_key = key.filter(|(record, _)| record.tenant == intent.tenant && record.name == intent.key);
+    owned_key.ok_or_else(|| Reason::KeyNotFound.into())
+}
+
+/// This node's permission for a signature, with the rule and the bundle that gave it. Only [`admit_sign`] mints it.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Permit {
+    subject: SignRequest,
+    rule: String,
+    approvals: Vec<Envelope>,
+    bundle: Digest,
+    charges: Vec<Charge>,
+}
+
+impl Permit {
+    /// The permitted request.
+    pub fn subject(&self) -> &SignRequest {
+        &self.subject
+    }
+
+    /// The rule that decided.
+    pub fn rule(&self) -> &str {
+        &self.rule
+    }
+
+    /// The approvals that the rule required, sorted by approver. Empty if it requires none.
+    pub fn approvals(&self) -> &[Envelope] {
+        &self.approvals
+    }
+
+    /// The bundle that decided.
+    pub fn bundle(&self) -> Digest {
+        self.bundle
+    }
+
+    /// The charge on each matching limit. If there are any, votes and quorum certificates must reserve them.
+    pub fn charges(&self) -> &[Charge] {
+        &self.charges
+    }
+
+    /// Id of the charged effect, if it can happen only once, whichever request asks for it.
+    pub fn exclusion_key(&self) -> Option<Digest> {
+        self.subject.exclusion_key
+    }
+
+    /// The owner of this request's limit reservations.
+    pub fn claimant(&self) -> Claimant {
+        let intent = self.subject.intent();
+        let request = Claimant::of_intent(&intent.tenant, intent.request_id, &self.subject.verified.digest());
+        Claimant { exclusion_key: self.exclusion_key().unwrap_or(request.exclusion_key), ..request }
+    }
+}
+
+/// Decides whether this node takes part in signing; `charges` computes the charges on limits.
+///
+/// # Errors
+/// A [`Refusal`]; `POLICY_DENIED` and `TX_OPAQUE` carry the rule and condition in their metadata, `APPROVALS_REQUIRED`
+/// the missing approvals. Refusals of `charges` are passed on.
+pub fn admit_sign(
+    verified: VerifiedIntent,
+    key: Option<(&KeyRecord, KeyState)>,
+    freezes: &Freezes,
+    bundle: &Bundle,
+    now: UnixMillis,
+    charges: impl FnOnce(&SignRequest) -> Result<Vec<Charge>, Refusal>,
+) -> Result<Permit, Refusal> {
+    expect_action(verified.intent(), Action::Sign)?;
+    // Before the checks below, so that another tenant's key gets the same refusal as a key that does not exist.
+    owned_key(verified.intent(), key)?;
+    check_sign_times(verified.intent(), now)?;
+    check_bundle_version(verified.intent(), bundle)?;
+    let subject = subject(verified.with_edition_of(bundle), key)?;
+    freezes.check(&subject.intent().key)?;
+    let PermittedBy { rule, approvals } = ApprovalQuery::new(&subject.verified, &subject.facts).decide(bundle, now)?;
+    let charges = charges(&subject)?;
+    let exclusion_key = if charges.is_empty() { None } else { subject.derive_exclusion_key(bundle) };
+    let subject = SignRequest { exclusion_key, ..subject };
+    Ok(Permit { subject, rule, approvals, bundle: bundle.digest(), charges })
+}

@@ -1,0 +1,49 @@
+//! Decodes a signing request's payload against its key, both for signing and for policy queries.
+
+use super::sender;
+use crate::intent::check_purpose;
+use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
+use tally_domain::key::KeyRecord;
+use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletKind};
+
+/// The payload as a threshold key signs it.
+pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
+    let kind = intent.payload_kind()?;
+    if kind == PayloadKind::EvmTransaction && record.scheme != Scheme::EcdsaSecp256k1 {
+        return Err(Refusal::new(Reason::KeyScheme).with("scheme", record.scheme.as_str()));
+    }
+    check_purpose(intent, kind, record.purpose)?;
+    if let PayloadKind::Wallet(kind) = kind {
+        let (public_key, account) = (record.public_key.clone(), intent.path.clone());
+        let wallet = Wallet { scheme: record.scheme, public_key, chain_code: Some(record.chain_code), account };
+        return for_wallet(edition, kind, intent, &wallet);
+    }
+    let decoded = decode_as(edition, kind, record.scheme, &intent.chain, &intent.content).map_err(refusal)?;
+    let decoded = Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded };
+    Ok(decoded.sent_by(edition, &intent.content, || sender(record, intent)))
+}
+
+/// The payload as a key in an HSM signs it.
+pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyRecord) -> Result<Decoded, Refusal> {
+    let kind = intent.payload_kind()?;
+    check_purpose(intent, kind, record.purpose)?;
+    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?;
+    if !intent.path.is_root() {
+        return Err(refusal(ChainError::HsmPath));
+    }
+    if let PayloadKind::Wallet(kind) = kind {
+        let other_scheme = || refusal(ChainError::WalletScheme { main: Wallet::main_network_of(kind) });
+        return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
+    }
+    let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
+    Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))
+}
+
+fn for_wallet(edition: Edition, kind: WalletKind, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {
+    let decoded = wallet.decode(edition, kind, &intent.chain, &intent.content).map_err(refusal)?;
+    Ok(Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded })
+}
+
+fn refusal(error: ChainError) -> Refusal {
+    Refusal::new(error.reason()).with("detail", error.to_string())
+}

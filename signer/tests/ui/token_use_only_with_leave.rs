@@ -1,9 +1,0 @@
-use tally_domain::UnixMillis;
-use tally_signer::request::Permit;
-use tally_tokenization::TokenCall;
-
-fn without_leave(permit: Permit<TokenCall>, now: UnixMillis) {
-    permit.open_stream_step(now);
-}
-
-fn main() {}
