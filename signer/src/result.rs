@@ -1,21 +1,19 @@
 //! The one result of a request, as bytes that every node stores and returns unchanged.
 
-use crate::admit::{SignRequest, VerifiedIntent};
+use crate::intent::VerifiedIntent;
+use crate::sign_permit::SignRequest;
+use crate::reservations::ballot::key_ids_match;
 use crate::boot::BootIdentity;
 use crate::release::sign_inputs;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tally_audit::event::{EventBody, LoggedSignature};
 use tally_chains::{Assembled, Job, Jobs, ProducedSignature};
-use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::detached::{ContentId, ContentRef};
-use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
-use tally_domain::{
-    ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind,
-};
+use tally_domain::{ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind};
 use tally_mpc::{Signature, derive_output, verify};
 
 /// The result; field numbers are those of `SignResponse` in `proto/`, so that the stored bytes are the answer.
@@ -301,19 +299,6 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }
 
-/// Whether the key IDs in a signed message's envelopes name the keys that signed. No signature covers these IDs, but a
-/// result contains votes and is compared byte for byte. With a wrong ID, members would store different results for one
-/// request.
-pub(crate) fn key_ids_match(message: &SignedMessage, roster: &Roster) -> bool {
-    let signed_by = |envelope: &Envelope, key: &VerifyingKey| {
-        let name = key.to_string();
-        envelope.signatures.iter().all(|s| s.key_id == name)
-    };
-    let (Some(signed), Some(cert)) = (&message.signed, &message.boot_cert) else { return false };
-    BootCert::verify(cert, roster).is_ok_and(|boot| {
-        signed_by(signed, &boot.boot_key) && roster.node(&boot.node).is_some_and(|node| signed_by(cert, &node.identity))
-    })
-}
 
 fn signature_to_wire(signature: &Signature) -> WireSignature {
     let recovery_id = match signature {

@@ -86,7 +86,7 @@ fn clients(root: &Path) -> anyhow::Result<()> {
     let mut build = Command::new("cargo");
     build.args(["build", "--locked", "--manifest-path", "tests/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
     run_step(root, "alloy", &mut build)?;
-    let mut test = end_to_end(root, "stock_clients::");
+    let mut test = end_to_end(root, "third_party_clients::");
     run_step(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
 }
 

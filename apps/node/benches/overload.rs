@@ -28,7 +28,7 @@ mod harness {
 }
 
 use harness::cluster::Cluster;
-use harness::requests::{create_fast, say};
+use harness::requests::{create_fast, message_params};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -86,7 +86,7 @@ impl Samples {
 async fn run_healthy_client(cluster: &Cluster, client: &Client, time: Duration, phase: &str) -> Samples {
     let (mut samples, began, mut n) = (Samples::default(), Instant::now(), 0_u64);
     while began.elapsed() < time {
-        let intent = client.seal(say(&format!("{phase} {n}"))).unwrap();
+        let intent = client.seal(message_params(&format!("{phase} {n}"))).unwrap();
         let client = client.rotated(n as usize);
         let at = Instant::now();
         match client.sign(&intent).await {
@@ -124,7 +124,7 @@ async fn capacity(client: &Client, time: Duration) -> f64 {
         workers.spawn(async move {
             let mut n = 0;
             while began.elapsed() < time {
-                let intent = client.seal(say(&format!("capacity {worker} {n}"))).unwrap();
+                let intent = client.seal(message_params(&format!("capacity {worker} {n}"))).unwrap();
                 done.fetch_add(u64::from(client.sign(&intent).await.is_ok()), Ordering::Relaxed);
                 n += 1;
             }
@@ -196,7 +196,7 @@ fn main() {
         let _entered = low.enter();
         let flooder = cluster.client("payouts-2");
         let count = (flood_rate * time.as_secs_f64() * 1.2) as u64;
-        (0..count).map(|n| flooder.seal(say(&format!("flood {n}"))).unwrap()).collect()
+        (0..count).map(|n| flooder.seal(message_params(&format!("flood {n}"))).unwrap()).collect()
     };
     let counts = Arc::new(Counts::default());
     let clients = {

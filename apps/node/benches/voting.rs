@@ -33,7 +33,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use harness::cluster::{Cluster, ClusterSpec};
-use harness::requests::{create_fast, say};
+use harness::requests::{create_fast, message_params};
 use limits_votes::VoteRequester;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -83,7 +83,7 @@ async fn measure() {
         requesters[0].peer.clone().fetch_freezes(v1::FetchFreezesRequest { skip: 0 }).await.unwrap();
         record("one peer echo", began);
 
-        let intent = client.seal(say(&format!("request {round}"))).unwrap();
+        let intent = client.seal(message_params(&format!("request {round}"))).unwrap();
         let body = requesters[0].body(
             &intent,
             Some(limits_votes::reservations(&Charge { max: LIMIT_MAX, ..limits_votes::charge() }, round.into())),
@@ -115,7 +115,7 @@ async fn measure() {
         let tenant = Tenant::parse("acme").unwrap();
         let by = Claimant::of_intent(&tenant, RequestId(rand::random()), &body.intent_digest);
         let batch = WriteBatch {
-            writes: vec![Write::ReserveBudget { tenant, claimant: by, reservations: body.claims.unwrap() }],
+            writes: vec![Write::ReserveBudget { tenant, claimant: by, reservations: body.reservations.unwrap() }],
             log_entries: vec![vec![0; 900]],
         };
         let began = Instant::now();

@@ -1,6 +1,6 @@
 //! Turns the HSM's output into one durable write batch, and only then into a response to the client.
 
-use crate::admit::VerifiedIntent;
+use crate::intent::VerifiedIntent;
 use crate::boot::BootIdentity;
 use crate::freeze::unless_frozen;
 use crate::kek::request_ref;
@@ -9,9 +9,7 @@ use crate::reservations::HomeWork;
 use prost::Message as _;
 use tally_audit::event::{EventBody, Wrapped};
 use tally_domain::ports::store::{KekWrite, Write, WriteBatch};
-use tally_domain::{
-    Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
-};
+use tally_domain::{Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey};
 
 /// The stored response, which omits the plaintext. Field numbers match `UnwrapResponse` and similar messages in
 /// `proto/`.

@@ -139,7 +139,7 @@ def refusals_and_proofs() -> None:
         (MessageV0.try_compile(hot, [sol(hot, 1)], [table], chain.latest_blockhash()), [], "TX_OPAQUE", "look-up table"),
         (built([usdc(hot, VENDOR, 1, TOKEN_2022)]), [], "TX_OPAQUE", "Token-2022"),
         (built([usdc(hot, STRANGER, 1)]), ["--payee", str(VENDOR)], "TX_UNSAFE", "associated token account of the payee"),
-        (built([usdc(hot, VENDOR, 1)]), [], "TX_UNSAFE", "whose token account"),
+        (built([usdc(hot, VENDOR, 1)]), [], "TX_UNSAFE", "the owner of token account"),
         (built([sol(hot, 1)], STRANGER), [], "TX_UNSAFE", f"fee payer {STRANGER}"),
         (built([set_compute_unit_price(10**12), sol(hot, 1)]), [], "FEE_TOO_HIGH", "lamports"),
     ]

@@ -60,21 +60,21 @@ pub(super) fn forge(
     let elsewhere = || BucketId::of(&LimitId::parse("elsewhere").expect("a name"), &[]);
     let after = |from, charge: Charge| (vec![charge.clone()], Some(reserve_at(&charge, from, now)));
     let (charges, reservations) = match attack {
-        Attack::ClaimsOmitted => (Vec::new(), None),
-        Attack::ClaimsOfAnotherLine => after(free, Charge { bucket: elsewhere(), ..charge }),
-        Attack::ClaimsShort => after(free, Charge { amount: charge.amount - 1, ..charge }),
-        Attack::ClaimsLong => after(free, Charge { amount: charge.amount + 1, ..charge }),
-        Attack::ClaimsOfLongerLine => after(charge.max, Charge { max: charge.max * 2, ..charge }),
-        Attack::ClaimsOfShorterWindow => after(free, Charge { window_ms: 1_000, ..charge }),
-        Attack::ClaimsOnMoreLines => {
+        Attack::ReservationsOmitted => (Vec::new(), None),
+        Attack::ReservationsInWrongBucket => after(free, Charge { bucket: elsewhere(), ..charge }),
+        Attack::ReservationsTooSmall => after(free, Charge { amount: charge.amount - 1, ..charge }),
+        Attack::ReservationsTooLarge => after(free, Charge { amount: charge.amount + 1, ..charge }),
+        Attack::ReservationsOverstateBudget => after(charge.max, Charge { max: charge.max * 2, ..charge }),
+        Attack::ReservationsWithShorterWindow => after(free, Charge { window_ms: 1_000, ..charge }),
+        Attack::ReservationsInExtraBucket => {
             let more = Charge { bucket: elsewhere(), ..charge.clone() };
             let bucket = |c: &Charge| reserve_at(c, free, now).buckets()[0].clone();
             let reservations = Reservations::new(now, vec![bucket(&charge), bucket(&more)]).expect("two buckets");
             (vec![charge, more], Some(reservations))
         }
-        Attack::ClaimsOfThePast => (vec![charge.clone()], Some(reserve_at(&charge, free, now.minus(6_000)))),
-        Attack::ClaimsOfTheFuture => (vec![charge.clone()], Some(reserve_at(&charge, free, now.plus(6_000)))),
-        Attack::ClaimsAtTheEdge => {
+        Attack::ReservationsBackdated => (vec![charge.clone()], Some(reserve_at(&charge, free, now.minus(6_000)))),
+        Attack::ReservationsPostdated => (vec![charge.clone()], Some(reserve_at(&charge, free, now.plus(6_000)))),
+        Attack::ReservationsAtClockTolerance => {
             // Stay one second inside the tolerance for the past, because time passes while the members decide.
             let issued_at = if free.is_multiple_of(2) {
                 now.plus(ISSUED_AT_TOLERANCE_MS)
@@ -83,8 +83,8 @@ pub(super) fn forge(
             };
             (vec![charge.clone()], Some(reserve_at(&charge, free, issued_at)))
         }
-        Attack::ClaimsOfAnEarlierRequest => after(earlier().from(), charge),
-        Attack::ClaimsWithOneUnitTaken => after(earlier().to() - 1, charge),
+        Attack::ReservationsOfAnEarlierRequest => after(earlier().from(), charge),
+        Attack::ReservationsWithOneUnitTaken => after(earlier().to() - 1, charge),
         Attack::TwoSets => after(free + charge.amount * nth as u128, charge),
         _ => after(free, charge),
     };
@@ -101,17 +101,17 @@ fn corrupt_encoding(attack: Attack, original: &[u8]) -> Vec<u8> {
     let (from, to) = (number(&bucket.intervals[0][..16]), number(&bucket.intervals[0][16..]));
     let max = number(&bucket.max);
     match attack {
-        Attack::ClaimsOutside => bucket.intervals = vec![range(max, max + to - from)],
-        Attack::ClaimsInNinePieces => {
+        Attack::ReservationsOutsideBucket => bucket.intervals = vec![range(max, max + to - from)],
+        Attack::ReservationsInNineRanges => {
             let many = (0..INTERVALS_MAX as u128 + 1).map(|i| range(from + 2 * i, from + 2 * i + 1));
             bucket.intervals = many.collect();
         }
-        Attack::ClaimsOverlapThemselves => bucket.intervals = vec![range(from, to), range(from, to)],
-        Attack::ClaimsOnOneLineTwice => {
+        Attack::ReservationsOverlap => bucket.intervals = vec![range(from, to), range(from, to)],
+        Attack::ReservationsRepeatBucket => {
             let again = bucket.clone();
             body.buckets.push(again);
         }
-        Attack::ClaimsMalformed => return vec![0xff; 9],
+        Attack::ReservationsMalformed => return vec![0xff; 9],
         _ => return original.to_vec(),
     }
     body.encode_to_vec()
