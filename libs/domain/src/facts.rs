@@ -1,9 +1,11 @@
 //! Facts: the values that a node itself decodes from an intent's content. They never come from a client, a leader or a
 //! database.
 
+pub mod account;
 mod allowance;
 mod attribution;
 mod call;
+pub mod currency;
 mod payment;
 mod safe;
 mod spend;

@@ -1,61 +1,35 @@
 //! The types that the other crates share.
 //!
-//! The crate defines IDs, thresholds, schemes, intents and their envelopes, votes and quorum certificates, key records,
-//! freezes, facts, public keys and signatures, error reasons and secrets. It also defines the ports: traits that the
-//! HSM adapter and the store implement.
+//! The modules form groups, and each group uses only those before it: `base`, `crypto`, `facts`, `request`, `cluster`,
+//! `limits`, `keys` and `signing`. Other crates import the modules from the crate's root.
 //!
-//! It does no I/O. It uses no clock, operating system randomness, sockets or files.
+//! The crate does no I/O. It uses no clock, operating system randomness, sockets or files.
 
-pub mod account;
-pub mod activation;
-pub mod approval;
-pub mod boot;
-pub mod cancel;
-pub mod currency;
-pub mod detached;
-pub mod digest;
-pub mod dsse;
-pub mod edition;
-pub mod evidence;
+mod base;
+mod cluster;
+mod crypto;
 pub mod facts;
-pub mod freeze;
-pub mod hsm_key;
-pub mod ids;
-pub mod inherited;
-pub mod intent;
-pub mod kek;
-pub mod key;
-pub mod limit;
-pub mod network;
-pub mod outcome;
-pub mod passkey;
-pub mod path;
-pub mod ports;
-pub mod quorum;
-pub mod reason;
-pub mod reservation;
-pub mod restored;
-pub mod roster;
-pub mod scheme;
-pub mod secret;
-pub mod share;
-pub mod signatures;
-pub mod solana;
-pub mod source;
-pub mod spki;
-pub mod text;
-pub mod threshold;
-pub mod time;
-pub mod token;
-pub mod vote;
-pub mod wrap;
+mod keys;
+mod limits;
+mod request;
+mod signing;
+
+pub use base::{digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold, time};
+pub use cluster::{activation, boot, freeze, quorum, restored, roster};
+pub use crypto::{dsse, spki};
+pub use facts::{account, currency};
+pub use keys::{backup_image, hsm_key, hsm_object, kek, key, token, wrap};
+pub use limits::{limit, reservation};
+pub use request::{approval, cancel, detached, inherited, intent, passkey, reason, signatures, solana, source};
+pub use signing::{evidence, outcome, vote};
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
 pub use currency::Currency;
 pub use digest::Digest;
 pub use edition::Edition;
-pub use freeze::{Freeze, FreezeId, FreezeName, Scope};
+pub use freeze::Freeze;
+pub use freeze_name::{FreezeId, FreezeName, Scope};
 pub use hsm_key::{HsmKeyRecord, HsmKeySpec, Material};
 pub use ids::{
     ApproverName, Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName,

@@ -7,15 +7,16 @@ mod vault;
 
 pub use backup::*;
 pub use kek::*;
+pub use tally_domain::hsm_object::*;
 pub use vault::*;
 
 use super::Pending;
-use crate::digest::TaggedHash;
-use crate::dsse::VerifyingKey;
-use crate::ids::{Epoch, KeyName, RequestId};
-use crate::scheme::HsmScheme;
-use crate::secret::SecretBytes;
-use crate::spki::PublicKey;
+use tally_domain::digest::TaggedHash;
+use tally_domain::dsse::VerifyingKey;
+use tally_domain::ids::{Epoch, KeyName, RequestId};
+use tally_domain::scheme::HsmScheme;
+use tally_domain::secret::SecretBytes;
+use tally_domain::spki::PublicKey;
 
 /// The `CKA_ID` of a sealing key: the HSM key that encrypts a node's share for one key and epoch. Destroying it
 /// crypto-shreds that share.
@@ -31,21 +32,6 @@ impl SealingKeyId {
             .number(u64::from(epoch.0))
             .field(&request.0)
             .finish();
-        let mut id = [0; 16];
-        id.iter_mut().zip(d.0).for_each(|(to, from)| *to = from);
-        Self(id)
-    }
-}
-
-/// The ID of a signing key in the HSM (`CKA_ID`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct ObjectId(pub [u8; 16]);
-
-impl ObjectId {
-    /// Derives the ID for one key creation. It includes the request ID, so a retry finds the key from its first attempt
-    /// and never another request's key.
-    pub fn of(key: &KeyName, request: &RequestId) -> Self {
-        let d = TaggedHash::new("tally/v1/signing-key").field(key.as_str().as_bytes()).field(&request.0).finish();
         let mut id = [0; 16];
         id.iter_mut().zip(d.0).for_each(|(to, from)| *to = from);
         Self(id)

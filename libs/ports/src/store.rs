@@ -2,7 +2,6 @@
 //! committed in the same transaction.
 
 mod approvals;
-mod buckets;
 mod bundle;
 mod epoch;
 mod error;
@@ -10,6 +9,7 @@ mod freeze;
 pub mod hsm_backup;
 mod kek;
 mod outbox;
+mod refusal;
 mod retirement;
 mod rows;
 pub mod rules;
@@ -18,7 +18,6 @@ pub mod tokens;
 mod write;
 
 pub use approvals::*;
-pub use buckets::*;
 pub use bundle::*;
 pub use epoch::*;
 pub use error::*;
@@ -28,13 +27,14 @@ pub use outbox::*;
 pub use retirement::*;
 pub use rows::*;
 pub use state_sync::*;
+pub use tally_domain::limit::NamedBucket;
 pub use write::*;
 
 use super::Pending;
-use crate::detached::ContentId;
-use crate::ids::{Incarnation, KeyName, NodeName, RequestId, Tenant};
-use crate::limit::BucketId;
-use crate::reservation::BucketLedger;
+use tally_domain::detached::ContentId;
+use tally_domain::ids::{Incarnation, KeyName, NodeName, RequestId, Tenant};
+use tally_domain::limit::BucketId;
+use tally_domain::reservation::BucketLedger;
 
 /// The durable state of one node. A read sees every write batch whose future completed before the read began.
 pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {

@@ -2,7 +2,7 @@
 
 use tally_domain::token::{DataKeyNumber, VersionState};
 
-pub use tally_domain::ports::store::tokens::DATA_KEY_SEALS_MAX as SEALS_MAX;
+pub use tally_domain::token::DATA_KEY_SEALS_MAX as SEALS_MAX;
 
 /// Percent of [`SEALS_MAX`] from which a rotation is due.
 const ROTATE_PERCENT: u64 = 75;

@@ -2,8 +2,8 @@
 //! crash, it resumes from the last page stored with its cursor. The card tokens themselves never change.
 
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::tokens::{CursorWrite, RotationRow, RotationState};
 use tally_domain::token::{CardToken, TokenDomain};
+use tally_domain::token::{CursorWrite, RotationRow, RotationState};
 
 /// Tokens in a page: enough to share an fsync, and few enough that a pause or a stop takes effect within a second.
 pub const PAGE_TOKENS: u32 = 256;

@@ -1,6 +1,6 @@
 //! Events of KEKs. They hold digests of wrapped data, never the data.
 
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{Digest, KekEvent, KekNumber, KekVersion, KeyName, RequestId, Tenant, WrapKind};
 
 /// The request that caused an event. Its intent and its permit appear earlier in the log.

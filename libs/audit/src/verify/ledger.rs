@@ -9,8 +9,8 @@ use super::warning::{Warning, WarningKind};
 use crate::event::LoggedSignature;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, Epoch, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant};
 

@@ -4,7 +4,7 @@ use crate::support::keks::*;
 use crate::support::world::*;
 use tally_audit::event::{EventBody, HsmKeyRestored};
 use tally_audit::verify::{ExportedLog, KekProblem, Problem, verify_log, verify_together};
-use tally_domain::ports::hsm::KeyCheckValue;
+use tally_domain::hsm_object::KeyCheckValue;
 use tally_domain::*;
 
 fn problems(w: &World, i: usize, log: Vec<EventBody>) -> Vec<KekProblem> {

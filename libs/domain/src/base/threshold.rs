@@ -1,6 +1,6 @@
 //! Thresholds: how many nodes hold shares of a key and how many sign; and the set of signers of one session.
 
-use crate::ids::PartyIndex;
+use crate::base::ids::PartyIndex;
 use std::collections::BTreeSet;
 
 /// A threshold t of n, with 2 <= t <= n <= 16 and 2t > n. The last condition ensures that any two signer sets share a

@@ -9,14 +9,14 @@ mod spec;
 
 pub use spec::VetoSpec;
 
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClusterId, NodeName};
-use crate::intent::decode_canonical;
-use crate::quorum::{Quorum, quorum_without};
-use crate::roster::Roster;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, NodeName};
+use crate::base::time::UnixMillis;
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::quorum::{Quorum, quorum_without};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
 

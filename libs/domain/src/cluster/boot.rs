@@ -1,11 +1,11 @@
 //! Boot certificates. At each start, a node generates an in-memory boot key and certifies it with its HSM identity key.
 //! The boot key signs votes and other messages. Anyone with the roster can verify the chain offline.
 
-use crate::digest::Digest;
-use crate::dsse::{BadSignature, Envelope, SigningKey, VerifyingKey};
-use crate::ids::{ClusterId, Incarnation, NodeName};
-use crate::intent::decode_canonical;
-use crate::roster::Roster;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, Incarnation, NodeName};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{BadSignature, Envelope, SigningKey, VerifyingKey};
+use crate::request::intent::decode_canonical;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ impl From<BadSignature> for BadSignedMessage {
 }
 
 impl BootCert {
-    /// The bytes that the identity key signs, inside [`crate::dsse::pae`] with [`PAYLOAD_TYPE`].
+    /// The bytes that the identity key signs, inside [`crate::crypto::dsse::pae`] with [`PAYLOAD_TYPE`].
     pub fn to_bytes(&self) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),

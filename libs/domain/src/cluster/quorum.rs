@@ -13,8 +13,8 @@ pub use change::{
 };
 pub use consent::{BadNodeAssignment, Consent, NodeAssignment, consents};
 
-use crate::ids::NodeName;
-use crate::roster::Roster;
+use crate::base::ids::NodeName;
+use crate::cluster::roster::Roster;
 use std::collections::BTreeSet;
 
 /// The number of faulty voters that a quorum certificate tolerates.

@@ -1,13 +1,13 @@
 //! Signed messages for handling nodes that were restored from an older copy. In one, a node states the position of its
 //! audit log. In the other, a peer's operator accepts the node's current state.
 
-use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey, VerifyingKey};
-use crate::ids::{Incarnation, NodeName};
-use crate::intent::decode_canonical;
-use crate::roster::Roster;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{Incarnation, NodeName};
+use crate::base::time::UnixMillis;
+use crate::cluster::boot::{BadSignedMessage, BootCert, SignedMessage};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 
 /// DSSE payload type of a message that identifies a node's last audit log entry.

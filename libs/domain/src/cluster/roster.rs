@@ -1,13 +1,13 @@
 //! The roster: all nodes with their identity keys, and all clients with their intent keys. It is part of the policy
 //! bundle.
 
-use crate::boot::BootCertCache;
-use crate::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
-use crate::dsse::{Envelope, VerifyingKey};
-use crate::ids::{ClientId, ClusterId, KeyName, NodeName, Tenant};
-use crate::intent::{self, Action, BadIntent, Intent};
-use crate::passkey::Passkey;
-use crate::quorum::{Quorum, Tolerance};
+use crate::base::ids::{ClientId, ClusterId, KeyName, NodeName, Tenant};
+use crate::cluster::boot::BootCertCache;
+use crate::cluster::quorum::{Quorum, Tolerance};
+use crate::crypto::dsse::{Envelope, VerifyingKey};
+use crate::request::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
+use crate::request::intent::{self, Action, BadIntent, Intent};
+use crate::request::passkey::Passkey;
 
 /// Group whose clients may read logs, which show every tenant's requests, and see rules.
 pub const AUDITORS: &str = "auditors";

@@ -3,7 +3,7 @@
 //!
 //! Pre-authentication encoding: `"DSSEv1" SP len(type) SP type SP len(body) SP body` (DSSE protocol, v1.0.2).
 
-use crate::digest::Digest;
+use crate::base::digest::Digest;
 use ed25519_dalek::Signer as _;
 use p256::ecdsa::signature::Verifier as _;
 use zeroize::Zeroizing;

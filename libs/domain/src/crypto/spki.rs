@@ -4,8 +4,8 @@
 //! representation, and parsing is unambiguous. EC points are uncompressed (RFC 5480), RSA has 3072 bits and exponent
 //! 65537 (RFC 3279), and Ed25519 follows RFC 8410.
 
-use crate::dsse::BadSignature;
-use crate::scheme::HsmScheme;
+use crate::base::scheme::HsmScheme;
+use crate::crypto::dsse::BadSignature;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use k256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use rsa::traits::PublicKeyParts as _;
@@ -110,8 +110,8 @@ impl PublicKey {
                 k256::ecdsa::VerifyingKey::from_sec1_bytes(bytes).map(Self::Secp256k1).map_err(|_| BadPublicKey)?
             }
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => return Err(BadPublicKey),
-            HsmScheme::Ed25519 => match crate::dsse::VerifyingKey::ed25519(bytes) {
-                Ok(crate::dsse::VerifyingKey::Ed25519(key)) => Self::Ed25519(key),
+            HsmScheme::Ed25519 => match crate::crypto::dsse::VerifyingKey::ed25519(bytes) {
+                Ok(crate::crypto::dsse::VerifyingKey::Ed25519(key)) => Self::Ed25519(key),
                 _ => return Err(BadPublicKey),
             },
             HsmScheme::Rsa3072 => {

@@ -1,8 +1,8 @@
 //! Facts of a file of bank payments.
 
 use super::Amount;
-use crate::account::{Account, Agent};
-use crate::currency::Currency;
+use crate::facts::account::{Account, Agent};
+use crate::facts::currency::Currency;
 
 /// A decoded file of credit transfers, with everything that a bank acts on.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! asset's smallest unit, which both chains count in 64 bits.
 
 use super::{AssetRef, MessageFacts};
-use crate::network::Network;
-use crate::path::DerivationPath;
+use crate::base::network::Network;
+use crate::base::path::DerivationPath;
 
 /// Method of a payment.
 pub const TRANSFER: &str = "transfer";

@@ -1,11 +1,11 @@
 //! The protobuf format of a home node's data in backup files. Times are Unix milliseconds, and states use their stored
 //! numbers.
 
-use crate::hsm_key::HsmKeyRecord;
-use crate::kek::{KekNumber, KekState, KekVersion};
-use crate::ports::hsm::{HomeKey, IndexKeyId, KekId, KeyCheckValue, VaultKey};
-use crate::time::UnixMillis;
-use crate::token::VersionState;
+use crate::base::time::UnixMillis;
+use crate::keys::hsm_key::HsmKeyRecord;
+use crate::keys::hsm_object::{HomeKey, IndexKeyId, KekId, KeyCheckValue, VaultKey};
+use crate::keys::kek::{KekNumber, KekState, KekVersion};
+use crate::keys::token::VersionState;
 
 /// A KEK, a token domain without its rows, or a signing key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -36,7 +36,7 @@ pub struct KeyImage {
     pub retired: bool,
 }
 
-/// The backup copy of a key in the HSM, wrapped to a recovery key. See [`crate::ports::hsm::Recoverable`].
+/// The backup copy of a key in the HSM, wrapped to a recovery key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeyCopy {
     /// Its object ID in the HSM.
@@ -99,10 +99,10 @@ pub struct DomainImage {
     /// Its specification.
     #[prost(bytes = "vec", tag = "1")]
     pub record: Vec<u8>,
-    /// A [`crate::token::Reuse`].
+    /// A [`crate::keys::token::Reuse`].
     #[prost(uint32, tag = "2")]
     pub reuse: u32,
-    /// A [`crate::token::DomainState`].
+    /// A [`crate::keys::token::DomainState`].
     #[prost(uint32, tag = "3")]
     pub state: u32,
     /// When it was made.
@@ -211,7 +211,7 @@ pub struct CardImage {
     /// The card token.
     #[prost(string, tag = "1")]
     pub token: String,
-    /// A [`crate::token::StoredState`].
+    /// A [`crate::keys::token::StoredState`].
     #[prost(uint32, tag = "2")]
     pub state: u32,
     /// The version of the data key that encrypted the number.
@@ -223,7 +223,7 @@ pub struct CardImage {
     /// Ciphertext and tag.
     #[prost(bytes = "vec", optional, tag = "5")]
     pub sealed: Option<Vec<u8>>,
-    /// A [`crate::token::Brand`].
+    /// A [`crate::keys::token::Brand`].
     #[prost(uint32, optional, tag = "6")]
     pub brand: Option<u32>,
     /// First digits.

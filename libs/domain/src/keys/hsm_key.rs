@@ -4,15 +4,15 @@
 //! Only the home node holds the key, authorizes its use and uses it. The other nodes only store its record. A node
 //! never signs two records for one name, so two keys with the same name cannot both get a majority.
 
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
-use crate::intent::{BadIntent, decode_canonical};
-use crate::ports::hsm::{KekId, KeyCheckValue, ObjectId};
-use crate::roster::Roster;
-use crate::scheme::{HsmScheme, Purpose};
-use crate::spki::PublicKey;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
+use crate::base::scheme::{HsmScheme, Purpose};
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::crypto::spki::PublicKey;
+use crate::keys::hsm_object::{KekId, KeyCheckValue, ObjectId};
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::collections::BTreeSet;
 

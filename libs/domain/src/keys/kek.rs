@@ -1,9 +1,9 @@
 //! Versions of a KEK: their states, and the changes that clients ask for.
 
-use crate::ids::NodeName;
-use crate::intent::{BadIntent, decode_canonical};
-use crate::ports::hsm::{KekId, KeyCheckValue};
-use crate::time::UnixMillis;
+use crate::base::ids::NodeName;
+use crate::base::time::UnixMillis;
+use crate::keys::hsm_object::{KekId, KeyCheckValue};
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::fmt;
 

@@ -4,14 +4,14 @@ pub mod change;
 pub mod end;
 pub mod epoch;
 
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClusterId, Epoch, KeyName, NodeName, PartyIndex, RequestId, Tenant};
-use crate::intent::{decode_canonical, threshold_purpose};
-use crate::roster::Roster;
-use crate::scheme::{Purpose, Scheme};
-use crate::threshold::Threshold;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, Epoch, KeyName, NodeName, PartyIndex, RequestId, Tenant};
+use crate::base::scheme::{Purpose, Scheme};
+use crate::base::threshold::Threshold;
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::request::intent::{decode_canonical, threshold_purpose};
 use prost::Message as _;
 use std::collections::BTreeSet;
 
@@ -159,7 +159,7 @@ impl KeyRecord {
 
     /// Digest of the fields that stay the same across epochs.
     pub fn identity(&self) -> Digest {
-        crate::digest::TaggedHash::new("tally/v1/key-identity")
+        crate::base::digest::TaggedHash::new("tally/v1/key-identity")
             .field(self.cluster.as_str().as_bytes())
             .field(self.name.as_str().as_bytes())
             .field(self.tenant.as_str().as_bytes())
@@ -195,7 +195,7 @@ impl KeyRecord {
     /// The AAD that binds an encrypted share to its node and to the key's record, which includes the epoch (S-4.1).
     /// Fields are length-prefixed.
     pub fn share_aad(&self, node: &NodeName) -> Digest {
-        crate::digest::TaggedHash::new("tally/v1/share-aad")
+        crate::base::digest::TaggedHash::new("tally/v1/share-aad")
             .field(&self.to_bytes())
             .field(node.as_str().as_bytes())
             .finish()

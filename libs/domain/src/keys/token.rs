@@ -1,10 +1,12 @@
 //! Types shared by the card vault and its policy rules. None of them holds a card number.
 
+mod cursor;
 mod facts;
 
+pub use cursor::*;
 pub use facts::*;
 
-use crate::ids::{DomainName, Tenant};
+use crate::base::ids::{DomainName, Tenant};
 use std::fmt;
 
 /// Deprecated name of [`BadCardToken`].
@@ -244,6 +246,9 @@ words!(
         Destroyed = 4 "destroyed",
     }
 );
+
+/// Lifetime limit on encryptions under one data key: half of what NIST SP 800-38D allows with random 96-bit nonces.
+pub const DATA_KEY_SEALS_MAX: u64 = 1 << 31;
 
 #[cfg(test)]
 mod tests {

@@ -7,9 +7,9 @@ mod context;
 pub use blob::{BLOB_MAX_BYTES, BadBlob, WrapLabel, WrappedKey};
 pub use context::{BadContext, CONTEXT_KEY_MAX_BYTES, CONTEXT_PAIRS_MAX, CONTEXT_VALUE_MAX_BYTES, EncryptionContext};
 
-use crate::digest::{Digest, TaggedHash};
-use crate::intent::{Action, BadIntent, decode_canonical};
-use crate::kek::KekNumber;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::keys::kek::KekNumber;
+use crate::request::intent::{Action, BadIntent, decode_canonical};
 use context::Pair;
 use prost::Message as _;
 

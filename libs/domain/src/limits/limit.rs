@@ -1,8 +1,8 @@
 //! Charges: the amount that a request uses of each matching velocity limit. The bundle's `limits.toml` determines which
 //! limits match. Reservations ensure that no limit is exceeded (`docs/adr/0009`).
 
-use crate::digest::{Digest, TaggedHash};
-use crate::ids::LimitId;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::LimitId;
 
 /// Deprecated name of [`BucketId`].
 pub use self::BucketId as LineId;
@@ -33,6 +33,18 @@ pub struct Charge {
     pub window_ms: u64,
     /// The charged amount, in accounting units: more than zero and at most `max`.
     pub amount: u128,
+}
+
+/// A limit bucket with its limit's name and the field values that select it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamedBucket {
+    /// The bucket's ID.
+    pub bucket: BucketId,
+    /// The limit.
+    pub limit: LimitId,
+    /// The fields of `limits.toml` that the limit counts separately by, with their values, in the order of the limit's
+    /// `by`.
+    pub by: Vec<(String, String)>,
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ mod wire;
 pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce, spent_coin};
 pub use ledger::{BucketLedger, ReservationConflict, Units, VotedReservation, largest_reservation, prune_cutoff};
 
-use crate::limit::{BucketId, Charge};
-use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
+use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
+use crate::limits::limit::{BucketId, Charge};
 
 /// Lifetime of a quorum certificate (V). A signer releases nothing under an older one. It allows for three calls by the
 /// leader, and is short compared with the shortest window.

@@ -1,12 +1,12 @@
 //! Approvals. An approver signs the request, the summary they were shown, and the policy bundle. The signature is valid
 //! for no other purpose.
 
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ApproverName, ClusterId, RequestId, Tenant};
-use crate::intent::decode_canonical;
-use crate::passkey::{ApproverKey, SignatureWeight};
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{ApproverName, ClusterId, RequestId, Tenant};
+use crate::base::time::UnixMillis;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::request::intent::decode_canonical;
+use crate::request::passkey::{ApproverKey, SignatureWeight};
 use prost::Message as _;
 
 /// DSSE payload type of an approval.
@@ -253,7 +253,7 @@ mod tests {
             let envelope = key.seal(APPROVAL_TYPE, payload);
             assert_eq!(Approval::verify(&envelope, &keys), Err(BadApproval::NotCanonical));
         }
-        let other_type = key.seal(crate::intent::PAYLOAD_TYPE, sample().to_bytes());
+        let other_type = key.seal(crate::request::intent::PAYLOAD_TYPE, sample().to_bytes());
         assert_eq!(Approval::verify(&other_type, &keys), Err(BadApproval::Signature));
     }
 }

@@ -1,10 +1,10 @@
 //! Cancellations. A client withdraws its own request by signing the request ID and the intent's digest. The signature
 //! is valid for no other purpose.
 
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey, VerifyingKey};
-use crate::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
-use crate::intent::{Action, decode_canonical};
+use crate::base::digest::Digest;
+use crate::base::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
+use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
+use crate::request::intent::{Action, decode_canonical};
 use prost::Message as _;
 
 /// DSSE payload type of a cancellation.

@@ -1,7 +1,7 @@
 //! Detached content: a payload that is too large for an intent travels beside it, and the intent holds its hash.
 
-use crate::digest::{Digest, TaggedHash};
-use crate::ids::{ClientId, Tenant};
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::{ClientId, Tenant};
 
 /// Largest detached content. A transfer with addresses and indentation takes about 1 KB of a payment file, so a payroll
 /// of 10,000 fits with room to spare.

@@ -2,9 +2,9 @@
 //! (`docs/operate/state-sync.md`). Constraints only forbid, so a malicious sync source cannot make the machine vote for
 //! anything.
 
-use crate::digest::Digest;
-use crate::ids::{ApproverName, Attempt, NodeName, RequestId, Tenant};
-use crate::intent::decode_canonical;
+use crate::base::digest::Digest;
+use crate::base::ids::{ApproverName, Attempt, NodeName, RequestId, Tenant};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
 

@@ -12,15 +12,15 @@ pub use content::{PayloadKind, WalletKind};
 pub use exact::ExactAction;
 pub use kinds::{Action, ContentKind};
 
-use crate::detached::{ContentId, ContentRef};
-use crate::digest::Digest;
-use crate::dsse::{self, BadSignature, Envelope, VerifyingKey};
-use crate::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
-use crate::path::DerivationPath;
-use crate::scheme::{Purpose, Scheme};
-use crate::source;
-use crate::threshold::Threshold;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
+use crate::base::path::DerivationPath;
+use crate::base::scheme::{Purpose, Scheme};
+use crate::base::threshold::Threshold;
+use crate::base::time::UnixMillis;
+use crate::crypto::dsse::{self, BadSignature, Envelope, VerifyingKey};
+use crate::request::detached::{ContentId, ContentRef};
+use crate::request::source;
 use prost::Message as _;
 
 /// DSSE payload type of an intent.
@@ -69,7 +69,7 @@ pub struct Intent {
     /// The cluster that the request is for. Another cluster refuses it, even if its tenant, client and key names are
     /// the same.
     pub cluster: ClusterId,
-    /// Risk providers' attestations about a signing request, sorted by provider name. See [`crate::source`].
+    /// Risk providers' attestations about a signing request, sorted by provider name. See [`crate::request::source`].
     pub statements: Vec<Envelope>,
 }
 

@@ -10,11 +10,11 @@ mod mnemonic;
 pub use key::CredentialKey;
 pub use mnemonic::mnemonic;
 
-use crate::approval::APPROVAL_TYPE;
-use crate::digest::{Digest, TaggedHash};
-use crate::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
-use crate::ids::NodeName;
-use crate::intent::decode_canonical;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::NodeName;
+use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
+use crate::request::approval::APPROVAL_TYPE;
+use crate::request::intent::decode_canonical;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::collections::{BTreeMap, BTreeSet};
@@ -270,7 +270,7 @@ impl ApproverKey {
     pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Option<SignatureWeight> {
         match self {
             Self::File(key) => {
-                let signed = crate::dsse::pae(&envelope.payload_type, &envelope.payload);
+                let signed = crate::crypto::dsse::pae(&envelope.payload_type, &envelope.payload);
                 key.verify(&signed, signature).ok().map(|()| SignatureWeight::Full)
             }
             Self::Passkey(key) => {

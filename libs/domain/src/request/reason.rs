@@ -3,7 +3,6 @@
 
 mod exact;
 mod refusal;
-mod store;
 
 pub use exact::ExactReason;
 pub use refusal::{Cause, Refusal};

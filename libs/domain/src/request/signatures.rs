@@ -1,8 +1,8 @@
 //! Requests with several signatures: the maximum count, the digest that votes cover, and lists of raw digests.
 
-use crate::digest::{Digest, TaggedHash};
-use crate::intent::{BadIntent, decode_canonical};
-use crate::path::DerivationPath;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::path::DerivationPath;
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 
 /// Maximum number of signatures in one request. Threshold ECDSA sends about 75 KB per signature to each other signer,

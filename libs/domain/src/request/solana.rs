@@ -2,8 +2,8 @@
 //! keys, and may not state the payee or the token mint. The client therefore adds hints, and the nodes verify each by
 //! derivation.
 
-use crate::intent::{BadIntent, decode_canonical};
-use crate::path::DerivationPath;
+use crate::base::path::DerivationPath;
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 
 /// Maximum number of hints of each kind. A 1,232-byte transaction names fewer accounts of any one kind.

@@ -3,11 +3,11 @@
 //! Attestations are part of the intent, so that votes, approvals and logs cover them. Each refers to the intent without
 //! its attestations ([`Intent::subject_digest`]), so that several providers can be queried concurrently.
 
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey, VerifyingKey};
-use crate::ids::{ModelName, RiskProviderName, VerdictName};
-use crate::intent::{Intent, decode_canonical};
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{ModelName, RiskProviderName, VerdictName};
+use crate::base::time::UnixMillis;
+use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
+use crate::request::intent::{Intent, decode_canonical};
 use prost::Message as _;
 
 /// Deprecated name of [`Attestation`].

@@ -1,12 +1,12 @@
 //! Evidence of equivocation: a pair of votes that no correct voter would cast. Anyone with the roster can verify it.
 //! The voter is faulty or malicious, or was restored from an older copy that lacks the first vote.
 
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::ids::{Attempt, NodeName, RequestId};
-use crate::limit::BucketId;
-use crate::reservation::{BucketReservation, horizon_ms};
-use crate::roster::Roster;
-use crate::vote::{VOTE_TYPE, VoteBody};
+use crate::base::ids::{Attempt, NodeName, RequestId};
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::roster::Roster;
+use crate::limits::limit::BucketId;
+use crate::limits::reservation::{BucketReservation, horizon_ms};
+use crate::signing::vote::{VOTE_TYPE, VoteBody};
 
 /// How two votes contradict each other.
 #[derive(Debug, Clone, PartialEq, Eq)]

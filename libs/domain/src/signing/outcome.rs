@@ -1,12 +1,12 @@
 //! Outcomes: a client's signed report on what happened to a signed payment. Nodes never submit transactions, so only a
 //! client knows.
 
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClientId, ClusterId, RequestId, Tenant};
-use crate::intent::decode_canonical;
-use crate::roster::Roster;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::ids::{ClientId, ClusterId, RequestId, Tenant};
+use crate::base::time::UnixMillis;
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 
 /// DSSE payload type of an outcome.

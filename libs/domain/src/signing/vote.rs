@@ -5,14 +5,14 @@ mod home;
 
 pub use home::HomeTask;
 
-use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
-use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{Attempt, NodeName, RequestId, Tenant};
-use crate::intent::decode_canonical;
-use crate::quorum::Quorum;
-use crate::reservation::{Claimant, Reservations};
-use crate::roster::Roster;
+use crate::base::digest::Digest;
+use crate::base::ids::{Attempt, NodeName, RequestId, Tenant};
+use crate::cluster::boot::{BadSignedMessage, BootCert, SignedMessage};
+use crate::cluster::quorum::Quorum;
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::limits::reservation::{Claimant, Reservations};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ pub struct VoteBody {
     /// Digests of the approvals on which each member based its decision, ordered by approver.
     pub approvals: Vec<Digest>,
     /// Identifies an effect that can happen only once, whichever request causes it: see
-    /// [`account_nonce`](crate::claim::account_nonce). Set only from edition 2 and only with reservations, because
+    /// [`account_nonce`](crate::limits::reservation::account_nonce). Set only from edition 2 and only with reservations, because
     /// older nodes do not know the field.
     pub exclusion_key: Option<Digest>,
 }

@@ -3,8 +3,8 @@
 use tally_domain::boot::{self, BadSignedMessage, BootCert, BootCertCache, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::hsm_key::HsmKeyCertificate;
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::intent::BadIntent;
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use tally_domain::*;

@@ -1,7 +1,7 @@
 //! KEK requests, wrapped data and the lifecycle of KEK versions. Every format has a single, unambiguous encoding.
 
+use tally_domain::hsm_object::KekId;
 use tally_domain::intent::BadIntent;
-use tally_domain::ports::hsm::KekId;
 use tally_domain::wrap::{BLOB_MAX_BYTES, BadContext, CONTEXT_PAIRS_MAX, PLAINTEXT_MAX_BYTES, commitment};
 use tally_domain::*;
 

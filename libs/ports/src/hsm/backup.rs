@@ -1,32 +1,9 @@
 //! HSM key backup: wraps a new key to the recovery key, and restores a key from such a copy.
 
-use super::super::Pending;
-use super::{HsmError, KekId, KeyCheckValue, ObjectId, VaultKey};
-use crate::scheme::HsmScheme;
-use crate::secret::SecretBytes;
-use crate::spki::PublicKey;
-
-/// A key in the home node's HSM that clients' data or signatures depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HomeKey {
-    /// A version of a KEK, or the KEK of a hybrid token domain.
-    Kek(KekId),
-    /// Another key of a token domain.
-    Vault(VaultKey),
-    /// A signing key.
-    Signing(ObjectId, HsmScheme),
-}
-
-impl HomeKey {
-    /// The key's ID in the HSM (`CKA_ID`).
-    pub fn object(self) -> [u8; 16] {
-        match self {
-            Self::Kek(id) | Self::Vault(VaultKey::Wrapping(id)) => id.0,
-            Self::Vault(VaultKey::Index(id)) => id.0,
-            Self::Signing(id, _) => id.0,
-        }
-    }
-}
+use super::{HomeKey, HsmError, KeyCheckValue};
+use crate::Pending;
+use tally_domain::secret::SecretBytes;
+use tally_domain::spki::PublicKey;
 
 /// A key that the HSM has unwrapped and will not export.
 #[derive(Debug, Clone, PartialEq, Eq)]

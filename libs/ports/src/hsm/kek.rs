@@ -1,22 +1,7 @@
 //! Key-encryption keys (KEKs), which wrap other keys and never leave the HSM.
 
-use crate::secret::SecretBytes;
-
-/// The ID of a KEK in the HSM (`CKA_ID`). Each creation attempt uses a fresh random ID, so two attempts never share an
-/// object, even if the first one's outcome is unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct KekId(pub [u8; 16]);
-
-/// The check value of a KEK. It shows whether two HSMs, or an HSM and a written record, have the same KEK, and reveals
-/// nothing useful about the key. docs/adr/0006 explains how it is computed and why it differs from ANSI X9.24.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct KeyCheckValue(pub [u8; 3]);
-
-impl std::fmt::Display for KeyCheckValue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02X}"))
-    }
-}
+use super::{KekId, KeyCheckValue};
+use tally_domain::secret::SecretBytes;
 
 /// A KEK that the HSM has just created.
 #[derive(Debug, Clone, PartialEq, Eq)]

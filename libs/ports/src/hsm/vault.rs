@@ -2,27 +2,14 @@
 //!
 //! Frequent operations are batched, so that many rows share one call, one queue slot and one key.
 
-use super::super::Pending;
-use super::{HsmError, KekId};
-use crate::secret::SecretBytes;
-use crate::token::Fingerprint;
+use super::{HsmError, IndexKeyId, KekId, VaultKey};
+use crate::Pending;
+use tally_domain::secret::SecretBytes;
+use tally_domain::token::Fingerprint;
 
 /// Maximum rows per call. A network HSM handles about a thousand per second, and a call must finish within its
 /// deadline.
 pub const ROWS_MAX: usize = 256;
-
-/// The ID of a blind-index key in the HSM (`CKA_ID`). Each creation uses a fresh one, as for [`KekId`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct IndexKeyId(pub [u8; 16]);
-
-/// A key of a token domain that never leaves the node's HSMs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum VaultKey {
-    /// A KEK-W, used only to wrap and unwrap data keys that stay inside the HSM (AES-KW, RFC 3394).
-    Wrapping(KekId),
-    /// Authenticates card numbers, and has no other use: HMAC-SHA-256.
-    Index(IndexKeyId),
-}
 
 /// A data key that only an HSM can unwrap.
 #[derive(Debug, Clone, PartialEq, Eq)]

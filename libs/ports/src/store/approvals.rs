@@ -1,10 +1,10 @@
 //! Writes and rows for requests that are pending approval, and for approvers' verdicts on them.
 
 use super::StoreError;
-use crate::approval::Verdict;
-use crate::digest::Digest;
-use crate::ids::{ApproverName, NodeName, RequestId, Tenant};
-use crate::time::UnixMillis;
+use tally_domain::approval::Verdict;
+use tally_domain::digest::Digest;
+use tally_domain::ids::{ApproverName, NodeName, RequestId, Tenant};
+use tally_domain::time::UnixMillis;
 
 /// Maximum number of ended requests that are retained per tenant for review.
 pub const ENDED_MAX: u32 = 1_000;

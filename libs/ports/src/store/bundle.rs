@@ -1,10 +1,10 @@
 //! Writes and rows of policy bundles.
 
 use super::StoreError;
-use crate::activation::BundleName;
-use crate::digest::Digest;
-use crate::ids::NodeName;
-use crate::time::UnixMillis;
+use tally_domain::activation::BundleName;
+use tally_domain::digest::Digest;
+use tally_domain::ids::NodeName;
+use tally_domain::time::UnixMillis;
 
 /// One write about bundles.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Writes and rows of the epochs of a key's shares. The active share itself is in the key's own row.
 
-use crate::key::KeyRecord;
-use crate::{Epoch, RequestId, UnixMillis};
+use tally_domain::key::KeyRecord;
+use tally_domain::{Epoch, RequestId, UnixMillis};
 
 /// One write about an epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +29,9 @@ pub enum EpochWrite {
     /// Makes a certified epoch the active one, with the share that was prepared for it, and overwrites all earlier
     /// shares.
     Switch {
-        /// Encoded [`crate::key::KeyCertificate`].
+        /// Encoded [`tally_domain::key::KeyCertificate`].
         holders: Vec<u8>,
-        /// Encoded [`crate::key::epoch::EpochCertificate`].
+        /// Encoded [`tally_domain::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
         /// The time of the switch.
         at: UnixMillis,
@@ -76,7 +76,7 @@ pub enum EpochState {
     },
     /// The epoch's shares are in use for signing.
     Active {
-        /// Encoded [`crate::key::epoch::EpochCertificate`].
+        /// Encoded [`tally_domain::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
     },
     /// The epoch never became active at this node. The HSM may still have its sealing key.

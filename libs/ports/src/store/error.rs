@@ -1,10 +1,10 @@
 //! The errors of a write batch.
 
 use super::tokens;
-use crate::freeze::{FreezeName, Scope};
-use crate::ids::ApproverName;
-use crate::limit::BucketId;
-use crate::reservation::ReservationConflict;
+use tally_domain::freeze::{FreezeName, Scope};
+use tally_domain::ids::ApproverName;
+use tally_domain::limit::BucketId;
+use tally_domain::reservation::ReservationConflict;
 
 /// A failed precondition of a write. Nothing of the write batch was stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,11 +1,11 @@
 //! Writes and rows of freezes.
 
 use super::StoreError;
-use crate::digest::Digest;
-use crate::freeze::{FreezeName, Scope};
-use crate::ids::KeyName;
-use crate::time::UnixMillis;
 use std::collections::BTreeSet;
+use tally_domain::digest::Digest;
+use tally_domain::freeze::{FreezeName, Scope};
+use tally_domain::ids::KeyName;
+use tally_domain::time::UnixMillis;
 
 /// One write about freezes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,16 +3,14 @@
 //! Each row of a token domain belongs to one backup page. A changed row moves to the last page, leaving a stale copy in
 //! its former page's file. The copy on the higher page therefore takes precedence.
 
-mod image;
-
-pub use image::*;
+pub use tally_domain::backup_image::*;
 
 use super::tokens::VaultWrite;
 use super::{StoreError, Write};
-use crate::digest::Digest;
-use crate::ids::KeyName;
-use crate::ports::hsm::KekId;
-use crate::time::UnixMillis;
+use crate::hsm::KekId;
+use tally_domain::digest::Digest;
+use tally_domain::ids::KeyName;
+use tally_domain::time::UnixMillis;
 
 /// Rows per backup page, about 200 kB. Every change to the last page rewrites the whole page.
 pub const PAGE_ROWS: u32 = 1024;

@@ -1,8 +1,8 @@
 //! Writes and rows of KEK versions. Only a KEK's home node stores them.
 
-use crate::ids::KeyName;
-use crate::kek::{KekNumber, KekState, KekVersion};
-use crate::time::UnixMillis;
+use tally_domain::ids::KeyName;
+use tally_domain::kek::{KekNumber, KekState, KekVersion};
+use tally_domain::time::UnixMillis;
 
 /// One write about a version of a KEK.
 #[derive(Debug, Clone, PartialEq, Eq)]

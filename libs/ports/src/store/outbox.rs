@@ -1,11 +1,11 @@
 //! The audit log as the event outbox: each sink's delivery position, and the reads needed to build events.
 
 use super::StoreError;
-use crate::digest::Digest;
-use crate::freeze::{FreezeName, Scope};
-use crate::ids::{ClientId, KeyName, RequestId, SinkName, Tenant};
-use crate::intent::Action;
-use crate::time::UnixMillis;
+use tally_domain::digest::Digest;
+use tally_domain::freeze::{FreezeName, Scope};
+use tally_domain::ids::{ClientId, KeyName, RequestId, SinkName, Tenant};
+use tally_domain::intent::Action;
+use tally_domain::time::UnixMillis;
 
 /// The delivery position of an event sink.
 #[derive(Debug, Clone, PartialEq, Eq)]

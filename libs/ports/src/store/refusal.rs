@@ -1,9 +1,9 @@
 //! Maps store errors to the errors that callers receive. The store's error text is omitted, because it is meant for the
 //! operator's log.
 
-use super::{Reason, Refusal};
-use crate::ports::store::tokens::{TokenConflict, VaultConflict};
-use crate::ports::store::{Conflict, StoreError};
+use crate::store::tokens::{TokenConflict, VaultConflict};
+use crate::store::{Conflict, StoreError};
+use tally_domain::{Reason, Refusal};
 
 impl From<StoreError> for Refusal {
     fn from(error: StoreError) -> Self {

@@ -1,7 +1,7 @@
 //! Writes and rows of retired and destroyed keys.
 
-use crate::ids::KeyName;
-use crate::key::end::{KeyRetirement, RetirementState};
+use tally_domain::ids::KeyName;
+use tally_domain::key::end::{KeyRetirement, RetirementState};
 
 /// One write for a key's retirement or destruction. The node need not hold the key: a witness stores these too.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! The rows that the store returns, as one node knows them.
 
-use crate::digest::Digest;
-use crate::ids::{Attempt, ClientId, Epoch, KeyName, NodeName, RequestId, Tenant};
-use crate::intent::Action;
-use crate::key::KeyState;
-use crate::reason::Reason;
-use crate::time::UnixMillis;
+use tally_domain::digest::Digest;
+use tally_domain::ids::{Attempt, ClientId, Epoch, KeyName, NodeName, RequestId, Tenant};
+use tally_domain::intent::Action;
+use tally_domain::key::KeyState;
+use tally_domain::reason::Reason;
+use tally_domain::time::UnixMillis;
 
 /// The result of a committed write batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,10 +21,10 @@ pub use state_sync::merge_synced_reservation;
 pub use tables::*;
 
 use super::{Conflict, EpochRow, InterruptedCheck, KeyRow, ReserveId, StoreError, Write};
-use crate::ids::{Epoch, KeyName, RequestId, Tenant};
-use crate::inherited::InheritedRequest;
-use crate::reservation::{BucketLedger, BucketReservation, Claimant, VotedReservation};
-use crate::time::UnixMillis;
+use tally_domain::ids::{Epoch, KeyName, RequestId, Tenant};
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::reservation::{BucketLedger, BucketReservation, Claimant, VotedReservation};
+use tally_domain::time::UnixMillis;
 
 /// The number of audit log entries between stored Merkle frontiers. Rereading that many takes a tenth of a second.
 pub const FRONTIER_EVERY: u64 = 1 << 14;

@@ -3,9 +3,9 @@
 
 use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedBucket};
-use crate::inherited::InheritedRequest;
-use crate::reservation::VotedReservation;
-use crate::{Action, BucketId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::reservation::VotedReservation;
+use tally_domain::{Action, BucketId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 /// One state sync write at a new machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +131,7 @@ pub fn reservation_key(bucket: BucketId, voted: &VotedReservation) -> Reservatio
 pub struct BucketRow {
     /// The bucket's ID.
     pub bucket: BucketId,
-    /// As [`crate::reservation::BucketLedger::pruned_before`].
+    /// As [`tally_domain::reservation::BucketLedger::pruned_before`].
     pub pruned_before: UnixMillis,
     /// Its name, if it has one.
     pub named: Option<NamedBucket>,

@@ -8,16 +8,14 @@ mod rows;
 
 pub use keks::*;
 pub use rows::*;
+pub use tally_domain::token::{CursorWrite, DATA_KEY_SEALS_MAX, ImportRow, RotationKind, RotationRow, RotationState};
 
-use crate::ids::{KeyName, NodeName, Subject};
-use crate::kek::KekNumber;
-use crate::time::UnixMillis;
-use crate::token::{
+use tally_domain::ids::{KeyName, NodeName, Subject};
+use tally_domain::kek::KekNumber;
+use tally_domain::time::UnixMillis;
+use tally_domain::token::{
     Bin, Brand, CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
 };
-
-/// Lifetime limit on encryptions under one data key: half of what NIST SP 800-38D allows with random 96-bit nonces.
-pub const DATA_KEY_SEALS_MAX: u64 = 1 << 31;
 
 /// One write to the vault, with the condition under which it is allowed.
 ///
@@ -257,39 +255,6 @@ pub struct SealedCard {
     pub iv: [u8; 12],
     /// Ciphertext and tag.
     pub ciphertext: Vec<u8>,
-}
-
-/// Progress of a rotation or an import. It belongs in the same write batch as the work it records.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CursorWrite {
-    /// Records that a rotation has processed another page of card tokens. Fails with [`VaultConflict::Cursor`] unless
-    /// the rotation is running and the page comes after the previous one.
-    Rotated {
-        /// The domain.
-        domain: TokenDomain,
-        /// The kind of key being rotated.
-        kind: RotationKind,
-        /// The last token of the page.
-        after: CardToken,
-        /// How many tokens the page had.
-        tokens: u32,
-        /// Time of the write.
-        at: UnixMillis,
-    },
-    /// A rotation is paused, resumed or finished. If its present state does not allow that: [`VaultConflict::Cursor`].
-    SetRotation {
-        /// The domain.
-        domain: TokenDomain,
-        /// The kind of key being rotated.
-        kind: RotationKind,
-        /// The new state.
-        state: RotationState,
-        /// Time of the write.
-        at: UnixMillis,
-    },
-    /// Records the line that an import has reached. Fails with [`VaultConflict::Import`] if the import would move
-    /// backwards or change its source file.
-    Imported(ImportRow),
 }
 
 /// A new card token, with its encrypted card number if the domain allows reveals.

@@ -6,14 +6,14 @@ use super::{
 };
 #[cfg(doc)]
 use super::{Conflict, RequestRow};
-use crate::detached::ContentId;
-use crate::digest::Digest;
-use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
-use crate::key::KeyRecord;
+use tally_domain::detached::ContentId;
+use tally_domain::digest::Digest;
+use tally_domain::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
+use tally_domain::key::KeyRecord;
 #[cfg(doc)]
-use crate::reservation::BucketLedger;
-use crate::reservation::{Claimant, Reservations};
-use crate::time::UnixMillis;
+use tally_domain::reservation::BucketLedger;
+use tally_domain::reservation::{Claimant, Reservations};
+use tally_domain::time::UnixMillis;
 
 /// A write batch: an ordered group of writes, and the audit log entries that record them.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use crate::helpers::acme;
 use proptest::prelude::*;
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::tokens::{CursorWrite, RotationKind, RotationRow, RotationState};
 use tally_domain::token::CardToken;
+use tally_domain::token::{CursorWrite, RotationKind, RotationRow, RotationState};
 use tally_tokenization::rotation::{Backwards, Rotation, Running};
 
 const AT: UnixMillis = UnixMillis(5);

@@ -2,8 +2,8 @@
 
 use super::{BadLogEntry, digest, key, request_id, tenant};
 use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::hsm_backup::VersionImage;
+use tally_domain::backup_image::VersionImage;
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{Action, KekEvent, KekNumber, KekVersion, UnixMillis, WrapKind};
 
 #[derive(Clone, PartialEq, prost::Message)]

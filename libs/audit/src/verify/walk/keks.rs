@@ -5,7 +5,7 @@ use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapp
 use crate::verify::finding::{KekProblem, Problem};
 use crate::verify::ledger::{Fact, Request};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{
     Action, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, WrapCall, WrapKind,
     WrapSpec,

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated, Wrapped};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
+use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::*;
 
 pub const VAULT: &str = "vault";

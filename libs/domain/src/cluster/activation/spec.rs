@@ -1,8 +1,8 @@
 //! A client's request to veto a bundle: the content of an intent.
 
 use super::BundleName;
-use crate::ids::KeyName;
-use crate::intent::{BadIntent, decode_canonical};
+use crate::base::ids::KeyName;
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 
 /// Placeholder key name for a veto, because every intent must name a key. The content determines the intent's meaning,

@@ -1,8 +1,8 @@
 //! A client's request to freeze, or to lift freezes: the content of an intent.
 
 use super::{FreezeName, NameBody, Scope, decode_names, encode_names};
-use crate::ids::KeyName;
-use crate::intent::{BadIntent, decode_canonical};
+use crate::base::ids::KeyName;
+use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::collections::BTreeSet;
 

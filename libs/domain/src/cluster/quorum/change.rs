@@ -5,8 +5,8 @@
 //! (`docs/adr/0012`).
 
 use super::{Quorum, Tolerance};
-use crate::ids::NodeName;
-use crate::roster::{NodeRole, Roster, RosterNode};
+use crate::base::ids::NodeName;
+use crate::cluster::roster::{NodeRole, Roster, RosterNode};
 use std::collections::BTreeSet;
 
 /// How the nodes of two rosters differ. A node with a new identity key is in both `gone` and `come`.

@@ -2,9 +2,9 @@
 //! sign the bundle, so neither the admins nor the operators alone can add a machine.
 
 use super::{RosterChange, Tolerance};
-use crate::dsse::VerifyingKey;
-use crate::ids::NodeName;
-use crate::roster::{NodeRole, Roster, RosterNode};
+use crate::base::ids::NodeName;
+use crate::cluster::roster::{NodeRole, Roster, RosterNode};
+use crate::crypto::dsse::VerifyingKey;
 use std::fmt;
 use std::str::FromStr;
 

@@ -1,8 +1,11 @@
 //! Requests for new shares of a threshold key. The public key and its addresses do not change.
 
 use super::end::KeyFacts;
-use crate::intent::decode_canonical;
-use crate::{Action, Epoch, NodeName, PartyIndex, Reason, Refusal, Threshold};
+use crate::base::ids::{Epoch, NodeName, PartyIndex};
+use crate::base::threshold::Threshold;
+use crate::request::intent::Action;
+use crate::request::intent::decode_canonical;
+use crate::request::reason::{Reason, Refusal};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -2,11 +2,14 @@
 //! can be reversed. Each can lose the key's funds, so each needs a quorum certificate: votes from a majority of nodes,
 //! each applying the policy independently.
 
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::dsse::{Envelope, SigningKey};
-use crate::intent::decode_canonical;
-use crate::roster::Roster;
-use crate::{Action, ClusterId, Digest, HsmKeySpec, KeyName, KeySpec, NodeName, RequestId, Tenant};
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::keys::hsm_key::HsmKeySpec;
+use crate::request::intent::decode_canonical;
+use crate::request::intent::{Action, KeySpec};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -2,11 +2,13 @@
 //! nodes votes for it, each applying the policy independently.
 
 use super::{KeyCertificate, KeyRecord};
-use crate::boot::{BadSignedMessage, SignedMessage};
-use crate::dsse::{Envelope, SigningKey};
-use crate::intent::decode_canonical;
-use crate::roster::Roster;
-use crate::{Digest, NodeName, Quorum, RequestId};
+use crate::base::digest::Digest;
+use crate::base::ids::{NodeName, RequestId};
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::quorum::Quorum;
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
 

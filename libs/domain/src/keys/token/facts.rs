@@ -1,6 +1,6 @@
 //! The facts about token domains that policy rules can read.
 
-use crate::intent::Action;
+use crate::request::intent::Action;
 
 /// Facts about a call for cards and tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

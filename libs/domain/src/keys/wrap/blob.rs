@@ -1,10 +1,10 @@
 //! Wrapped data as clients store it. It names its KEK and version, so that it can be unwrapped years later.
 
 use super::{EncryptionContext, PLAINTEXT_MAX_BYTES};
-use crate::digest::{Digest, TaggedHash};
-use crate::ids::{ClusterId, KeyName, NAME_MAX_BYTES, Tenant};
-use crate::kek::KekNumber;
-use crate::ports::hsm::KekId;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::{ClusterId, KeyName, NAME_MAX_BYTES, Tenant};
+use crate::keys::hsm_object::KekId;
+use crate::keys::kek::KekNumber;
 
 /// The prefix of wrapped data: magic bytes and the format version.
 const MAGIC: [u8; 5] = *b"tlyw\x01";

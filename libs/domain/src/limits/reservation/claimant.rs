@@ -1,8 +1,8 @@
 //! Claimants: the owners of reservations. Reservations of one claimant never conflict, because they cover the same
 //! one-time event.
 
-use crate::digest::{Digest, TaggedHash};
-use crate::ids::{RequestId, Tenant};
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::{RequestId, Tenant};
 
 /// The owner of a reservation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -5,7 +5,7 @@ mod index;
 mod units;
 
 use super::{BucketReservation, Claimant, ISSUED_AT_TOLERANCE_MS, Interval, RESERVATIONS_MAX, horizon_ms};
-use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
+use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use index::Index;
 use std::cmp::Ordering;
 pub use units::{Units, largest_reservation};

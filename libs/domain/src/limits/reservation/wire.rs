@@ -1,10 +1,10 @@
 //! The canonical encoding of reservations in votes.
 
 use super::{BadReservation, BucketReservation, Interval, Reservations};
-use crate::digest::Digest;
-use crate::intent::decode_canonical;
-use crate::limit::BucketId;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::time::UnixMillis;
+use crate::limits::limit::BucketId;
+use crate::request::intent::decode_canonical;
 use prost::Message as _;
 
 #[derive(Clone, PartialEq, prost::Message)]

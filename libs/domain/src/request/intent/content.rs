@@ -4,8 +4,8 @@
 //! parameters. The kind of the parameters follows from the action.
 
 use super::{Action, ContentKind, Intent};
-use crate::reason::Refusal;
-use crate::scheme::Purpose;
+use crate::base::scheme::Purpose;
+use crate::request::reason::Refusal;
 
 /// The kind of content that a key signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //! `docs/reference/sdk-compatibility.md` has the steps for adding one.
 
 use super::{Action, ContentKind, Intent, decode_canonical};
-use crate::reason::Refusal;
+use crate::request::reason::Refusal;
 use prost::Message as _;
 
 /// Longest name of an exact action: it comes from a client and is printed on one line.

@@ -1,6 +1,6 @@
 //! The actions and content types of an intent, with their numbers on the wire.
 
-use crate::scheme::{HsmScheme, Purpose, Scheme};
+use crate::base::scheme::{HsmScheme, Purpose, Scheme};
 
 /// The operation that a client asks for.
 ///
@@ -11,9 +11,9 @@ pub enum Action {
     Sign,
     /// Create the key by distributed key generation; the content is a [`super::KeySpec`].
     CreateKey,
-    /// Create the key in a node's HSM; the content is a [`crate::hsm_key::HsmKeySpec`].
+    /// Create the key in a node's HSM; the content is a [`crate::keys::hsm_key::HsmKeySpec`].
     CreateHsmKey,
-    /// Generate a data key and wrap it with the KEK; the content is a [`crate::wrap::WrapSpec`], here and in the next
+    /// Generate a data key and wrap it with the KEK; the content is a [`crate::keys::wrap::WrapSpec`], here and in the next
     /// three.
     GenerateDataKey,
     /// Wrap with the KEK the plaintext that travels beside the intent.
@@ -22,26 +22,26 @@ pub enum Action {
     Unwrap,
     /// Unwrap data that the KEK wrapped and wrap it again, without showing the plaintext.
     Rewrap,
-    /// Create the KEK in a node's HSM; the content is a [`crate::kek::KekSpec`].
+    /// Create the KEK in a node's HSM; the content is a [`crate::keys::kek::KekSpec`].
     CreateKek,
-    /// Change the KEK; the content is a [`crate::kek::KekSpec`].
+    /// Change the KEK; the content is a [`crate::keys::kek::KekSpec`].
     ChangeKek,
-    /// Freeze the key or the whole cluster. The content is a [`crate::freeze::FreezeSpec`].
+    /// Freeze the key or the whole cluster. The content is a [`crate::cluster::freeze::FreezeSpec`].
     Freeze,
-    /// Lift freezes; the content is a [`crate::freeze::UnfreezeSpec`].
+    /// Lift freezes; the content is a [`crate::cluster::freeze::UnfreezeSpec`].
     Unfreeze,
     /// Retire the key: it signs nothing any more.
     RetireKey,
     /// Destroy the secret of a retired key.
     DestroyKey,
-    /// Give the key's holders new shares; the content is a [`crate::key::change::ShareOrder`], here and in the next
+    /// Give the key's holders new shares; the content is a [`crate::keys::key::change::ShareChangeParams`], here and in the next
     /// two.
     RefreshKey,
     /// Give the key's holders new shares, also those that have lost theirs.
     RepairKey,
     /// Give other nodes shares of the key, or change its threshold.
     ReshareKey,
-    /// Veto a policy bundle; the content is a [`crate::activation::VetoSpec`].
+    /// Veto a policy bundle; the content is a [`crate::cluster::activation::VetoSpec`].
     VetoPolicy,
     /// Create a token domain in a node's HSM; the content is the domain's specification.
     CreateDomain,
@@ -131,22 +131,22 @@ pub enum ContentKind {
     RawDigest,
     /// A file of bank payments (ISO 20022 pain.001): its exact bytes are signed.
     Iso20022,
-    /// A [`crate::hsm_key::HsmKeySpec`].
+    /// A [`crate::keys::hsm_key::HsmKeySpec`].
     HsmKeySpec,
-    /// A [`crate::wrap::WrapSpec`].
+    /// A [`crate::keys::wrap::WrapSpec`].
     WrapSpec,
-    /// A [`crate::kek::KekSpec`].
+    /// A [`crate::keys::kek::KekSpec`].
     KekSpec,
-    /// A [`crate::freeze::FreezeSpec`].
+    /// A [`crate::cluster::freeze::FreezeSpec`].
     FreezeSpec,
-    /// A [`crate::freeze::UnfreezeSpec`].
+    /// A [`crate::cluster::freeze::UnfreezeSpec`].
     UnfreezeSpec,
     /// The parameters for retiring or destroying a key. They are empty, because the action and key name suffice. With
     /// non-empty content, this kind marks an [`super::ExactAction`].
     KeyEnd,
-    /// A [`crate::key::change::ShareOrder`].
+    /// A [`crate::keys::key::change::ShareChangeParams`].
     ShareOrder,
-    /// A [`crate::activation::VetoSpec`].
+    /// A [`crate::cluster::activation::VetoSpec`].
     VetoSpec,
     /// Specification of a token domain.
     DomainSpec,
@@ -159,13 +159,13 @@ pub enum ContentKind {
     TypedData,
     /// A message under the EIP-191 prefix, whatever backs the key.
     PersonalMessage,
-    /// A list of [`crate::signatures::RawDigest`]: one signature for each, in its order.
+    /// A list of [`crate::request::signatures::RawDigest`]: one signature for each, in its order.
     RawDigests,
     /// A partially signed Bitcoin transaction (BIP-174, BIP-370), binary.
     Psbt,
     /// A message that a transaction key signs according to BIP-322.
     BitcoinMessage,
-    /// A [`crate::solana::SolanaTransaction`].
+    /// A [`crate::request::solana::SolanaTransaction`].
     SolanaTransaction,
     /// Text that a transaction key signs as a Solana off-chain message.
     SolanaMessage,

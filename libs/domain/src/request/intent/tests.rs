@@ -1,7 +1,7 @@
 //! Tests of the codec.
 
 use super::*;
-use crate::dsse::SigningKey;
+use crate::crypto::dsse::SigningKey;
 
 fn sample() -> Intent {
     Intent {
@@ -112,7 +112,7 @@ fn detached_content_is_signed_by_hash_and_has_one_encoding() {
         (Body { kind: ContentKind::TokenCall.number(), ..body.clone() }, "content_sha256"),
         (Body { action: Action::Tokenize.number(), ..body.clone() }, "content_sha256"),
         (Body { content_size: 0, ..body.clone() }, "content_size"),
-        (Body { content_size: crate::detached::CONTENT_MAX_BYTES as u64 + 1, ..body }, "content_size"),
+        (Body { content_size: crate::request::detached::CONTENT_MAX_BYTES as u64 + 1, ..body }, "content_size"),
     ] {
         assert_eq!(Intent::from_body(wrong), Err(BadIntent::Field { field }));
     }

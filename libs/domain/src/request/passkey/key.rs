@@ -1,8 +1,8 @@
 //! The public key of a passkey, in the three algorithms that devices use.
 
-use crate::digest::Digest;
-use crate::dsse::{BadSignature, VerifyingKey};
-use crate::spki::PublicKey;
+use crate::base::digest::Digest;
+use crate::crypto::dsse::{BadSignature, VerifyingKey};
+use crate::crypto::spki::PublicKey;
 use rsa::pkcs8::{DecodePublicKey as _, EncodePublicKey as _};
 use rsa::traits::PublicKeyParts as _;
 

@@ -1,6 +1,6 @@
 //! Renders a digest as words that people can read aloud and compare.
 
-use crate::digest::Digest;
+use crate::base::digest::Digest;
 
 /// The English list of BIP-39 (Palatinus, Rusnak, Voisine and Bowe; MIT licence): 2,048 words, 11 bits each.
 const ENGLISH: &str = include_str!("english.txt");

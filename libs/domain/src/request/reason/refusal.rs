@@ -1,7 +1,8 @@
 //! The error that a caller receives: a reason, a typed cause for programs, and human-readable details.
 
 use super::Reason;
-use crate::{ApproverName, FreezeName, LimitId, Scope};
+use crate::base::freeze_name::{FreezeName, Scope};
+use crate::base::ids::{ApproverName, LimitId};
 use std::collections::BTreeMap;
 
 /// A denial or other error that is returned to the caller, with its details. It never contains secrets or the text of
@@ -144,9 +145,9 @@ impl From<Reason> for Refusal {
     }
 }
 
-impl From<crate::intent::BadIntent> for Refusal {
-    fn from(e: crate::intent::BadIntent) -> Self {
-        use crate::intent::BadIntent;
+impl From<crate::request::intent::BadIntent> for Refusal {
+    fn from(e: crate::request::intent::BadIntent) -> Self {
+        use crate::request::intent::BadIntent;
         match e {
             BadIntent::Oversized => Reason::Oversized.into(),
             BadIntent::Signature => Reason::IntentSignature.into(),

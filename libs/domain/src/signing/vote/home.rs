@@ -7,11 +7,11 @@
 //! certificate of one kind is therefore never accepted as the other.
 
 use super::{BadCertificate, QuorumCertificate, VoteBody};
-use crate::digest::{Digest, TaggedHash};
-use crate::ids::{Attempt, NodeName, RequestId, Tenant};
-use crate::quorum::Quorum;
-use crate::reservation::Reservations;
-use crate::roster::Roster;
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::{Attempt, NodeName, RequestId, Tenant};
+use crate::cluster::quorum::Quorum;
+use crate::cluster::roster::Roster;
+use crate::limits::reservation::Reservations;
 
 /// A task that one node does alone.
 #[derive(Debug, Clone, PartialEq, Eq)]

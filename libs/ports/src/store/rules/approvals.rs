@@ -1,9 +1,9 @@
 //! A rejection and a cancellation are final, and neither undoes a result.
 
 use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
-use crate::approval::Verdict;
-use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, PendingApprovalRow, RequestState};
-use crate::reason::Reason;
+use crate::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, PendingApprovalRow, RequestState};
+use tally_domain::approval::Verdict;
+use tally_domain::reason::Reason;
 
 pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
     match write {

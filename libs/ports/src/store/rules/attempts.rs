@@ -1,8 +1,8 @@
 //! A node votes once in an attempt, and then releases one partial signature or promises never to.
 
 use super::{Edits, Tables, store, unchanged};
-use crate::Digest;
-use crate::ports::store::{AttemptId, AttemptState, Conflict};
+use crate::store::{AttemptId, AttemptState, Conflict};
+use tally_domain::Digest;
 
 pub fn vote(tables: &dyn Tables, attempt: &AttemptId, message: &[u8]) -> Edits<'static> {
     tables.objections((&attempt.tenant, &attempt.request))?.require_none()?;

@@ -1,9 +1,9 @@
 //! Bundles form a single chain, and a node votes for only one successor of each bundle.
 
 use super::{Edits, Read, Tables, require, store, unchanged};
-use crate::activation::BundleName;
-use crate::digest::Digest;
-use crate::ports::store::{BundleWrite, Conflict};
+use crate::store::{BundleWrite, Conflict};
+use tally_domain::activation::BundleName;
+use tally_domain::digest::Digest;
 
 pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
     match write {

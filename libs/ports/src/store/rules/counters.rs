@@ -1,8 +1,8 @@
 //! Start numbers, peers' log heads and checkpoints never decrease. Interrupted checks are counted.
 
 use super::{Edit, Edits, Tables, require, store};
-use crate::ports::store::{Conflict, InterruptedCheck};
-use crate::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
+use crate::store::{Conflict, InterruptedCheck};
+use tally_domain::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
 
 pub fn own_start(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
     let last = tables.incarnation(None)?.unwrap_or(Incarnation(0));

@@ -3,9 +3,9 @@
 //! seen the quorum certificate.
 
 use super::{Edit, Edits, Tables, require, unchanged};
-use crate::Epoch;
-use crate::key::KeyRecord;
-use crate::ports::store::{Conflict, EpochRow, EpochState, EpochWrite, KeyRow, StoreError, UNTIL_COPIED};
+use crate::store::{Conflict, EpochRow, EpochState, EpochWrite, KeyRow, StoreError, UNTIL_COPIED};
+use tally_domain::Epoch;
+use tally_domain::key::KeyRecord;
 
 pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite) -> Edits<'a> {
     let rows = tables.key_epochs(&record.name)?;

@@ -1,8 +1,8 @@
 //! A freeze blocks its keys starting with the write batch that stores it. A lifted freeze never takes effect again.
 
 use super::{Edits, KeyBlockers, Tables, require, store, unchanged};
-use crate::ports::store::{Conflict, FreezeWrite, StoreError};
-use crate::{KeyName, Scope};
+use crate::store::{Conflict, FreezeWrite, StoreError};
+use tally_domain::{KeyName, Scope};
 
 pub fn edits(tables: &dyn Tables, write: &FreezeWrite) -> Edits<'static> {
     match write {

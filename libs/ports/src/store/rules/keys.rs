@@ -3,10 +3,10 @@
 
 use super::freezes::require_unfrozen;
 use super::{Edit, Edits, Tables, require, store, unchanged};
-use crate::key::KeyState;
-use crate::key::end::{RetirementState, key_digest};
-use crate::ports::store::{Conflict, KekWrite, KeyRow, RetirementWrite};
-use crate::{KekNumber, KekState, KeyName, RequestId};
+use crate::store::{Conflict, KekWrite, KeyRow, RetirementWrite};
+use tally_domain::key::KeyState;
+use tally_domain::key::end::{RetirementState, key_digest};
+use tally_domain::{KekNumber, KekState, KeyName, RequestId};
 
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
     let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);

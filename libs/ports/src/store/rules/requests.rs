@@ -1,8 +1,8 @@
 //! A request id names one intent and has at most one result.
 
 use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
-use crate::ports::store::{Conflict, RequestState, ReserveId};
-use crate::time::UnixMillis;
+use crate::store::{Conflict, RequestState, ReserveId};
+use tally_domain::time::UnixMillis;
 
 pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);

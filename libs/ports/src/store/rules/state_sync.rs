@@ -2,13 +2,11 @@
 //! commitment that contradicts the synced state.
 
 use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
-use crate::inherited::InheritedRequest;
-use crate::key::KeyRecord;
-use crate::ports::store::{
-    ApprovalWrite, Conflict, FreezeWrite, RetirementWrite, StateSyncWrite, SyncedKeyName, Write,
-};
-use crate::reservation::VotedReservation;
-use crate::{Action, KeyName};
+use crate::store::{ApprovalWrite, Conflict, FreezeWrite, RetirementWrite, StateSyncWrite, SyncedKeyName, Write};
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::key::KeyRecord;
+use tally_domain::reservation::VotedReservation;
+use tally_domain::{Action, KeyName};
 
 /// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
 pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {

@@ -1,15 +1,15 @@
 //! The rows that the rules read.
 
 use super::RequestRef;
-use crate::activation::BundleName;
-use crate::inherited::InheritedRequest;
-use crate::key::end::RetirementState;
-use crate::ports::hsm::KekId;
-use crate::ports::store::{
+use crate::hsm::KekId;
+use crate::store::{
     ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
     StateSyncRow, StoreError, SyncSourceRow, SyncedKeyName,
 };
-use crate::{ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
+use tally_domain::activation::BundleName;
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::key::end::RetirementState;
+use tally_domain::{ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
 
 /// The outcome of a read, which fails if the engine does or a row is corrupt.
 pub type Read<T> = Result<T, StoreError>;

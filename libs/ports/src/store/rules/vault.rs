@@ -6,12 +6,12 @@
 //! import cursor that has changed.
 
 use super::require;
-use crate::ports::store::tokens::{
+use crate::store::tokens::{
     DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, ResealedCard, RotationState, TokenConflict,
     VaultConflict,
 };
-use crate::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, StoredState};
-use crate::{KekNumber, UnixMillis};
+use tally_domain::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, StoredState};
+use tally_domain::{KekNumber, UnixMillis};
 
 /// The domain states in which a write is allowed.
 #[derive(Debug, Clone, Copy)]

@@ -1,9 +1,9 @@
 //! KEKs of token domains, and keys that await destruction in the HSM.
 
-use crate::kek::KekNumber;
-use crate::ports::hsm::{IndexKeyId, KekId};
-use crate::time::UnixMillis;
-use crate::token::VersionState;
+use crate::hsm::{IndexKeyId, KekId};
+use tally_domain::kek::KekNumber;
+use tally_domain::time::UnixMillis;
+use tally_domain::token::VersionState;
 
 /// How a KEK protects data keys. That decides where they can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,11 +1,11 @@
 //! The rows that the vault's store returns, and the trait that reads them.
 
 use super::super::StoreError;
-use super::{CardFacts, DomainKekRow, KeyToDestroy, SealedCard, WrappedKey};
-use crate::ids::{NodeName, RequestId, Subject};
-use crate::ports::store::hsm_backup::HsmBackupStore;
-use crate::time::UnixMillis;
-use crate::token::{
+use super::{CardFacts, DomainKekRow, ImportRow, KeyToDestroy, RotationKind, RotationRow, SealedCard, WrappedKey};
+use crate::store::hsm_backup::HsmBackupStore;
+use tally_domain::ids::{NodeName, RequestId, Subject};
+use tally_domain::time::UnixMillis;
+use tally_domain::token::{
     CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState,
 };
 
@@ -75,62 +75,6 @@ pub struct TokenRow {
     pub uses_left: Option<u32>,
     /// When it was made.
     pub created_at: UnixMillis,
-}
-
-/// The kind of key that a rotation replaces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RotationKind {
-    /// The data key: rows are re-encrypted.
-    DataKey,
-    /// The blind-index key: fingerprints are computed again.
-    IndexKey,
-}
-
-/// State of a rotation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RotationState {
-    /// The rotation is in progress, and continues after a restart.
-    Running,
-    /// It waits to be resumed.
-    Paused,
-    /// All tokens are done.
-    Finished,
-}
-
-/// Progress of a rotation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RotationRow {
-    /// The kind of key that it replaces.
-    pub kind: RotationKind,
-    /// The target key version.
-    pub to: u32,
-    /// Its state.
-    pub state: RotationState,
-    /// The last token that is done; none before the first.
-    pub after: Option<CardToken>,
-    /// How many tokens are done.
-    pub done: u64,
-    /// Whether the old key is destroyed when the rotation ends.
-    pub shred: bool,
-    /// Last change.
-    pub updated_at: UnixMillis,
-}
-
-/// Progress of an import.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportRow {
-    /// The target domain.
-    pub domain: TokenDomain,
-    /// The ID of the request that started the import, which identifies it.
-    pub import: RequestId,
-    /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
-    pub source: [u8; 32],
-    /// Lines that are done.
-    pub lines: u64,
-    /// How many of them were rejected.
-    pub rejected: u64,
-    /// Last change.
-    pub updated_at: UnixMillis,
 }
 
 /// Durable state of the card vault. A read sees every write batch whose future completed before the read began.

@@ -3,9 +3,9 @@
 
 use super::units::{Units, largest_reservation};
 use super::{Claimant, VotedReservation};
-use crate::digest::Digest;
-use crate::reservation::Interval;
-use crate::time::UnixMillis;
+use crate::base::digest::Digest;
+use crate::base::time::UnixMillis;
+use crate::limits::reservation::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The ID of a reservation within this index.

@@ -1,0 +1,14 @@
+//! Names, IDs and other plain values.
+
+pub mod digest;
+pub mod edition;
+pub mod freeze_name;
+pub mod ids;
+pub mod network;
+pub mod path;
+pub mod scheme;
+pub mod secret;
+pub mod share;
+pub mod text;
+pub mod threshold;
+pub mod time;

@@ -1,0 +1,8 @@
+//! The roster, its quorums, and the decisions that apply to the whole cluster.
+
+pub mod activation;
+pub mod boot;
+pub mod freeze;
+pub mod quorum;
+pub mod restored;
+pub mod roster;

@@ -1,0 +1,4 @@
+//! Signed envelopes and public keys.
+
+pub mod dsse;
+pub mod spki;

@@ -1,0 +1,94 @@
+//! The progress of key rotations and card imports.
+
+use super::{CardToken, TokenDomain};
+use crate::base::ids::RequestId;
+use crate::base::time::UnixMillis;
+
+/// The kind of key that a rotation replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RotationKind {
+    /// The data key: rows are re-encrypted.
+    DataKey,
+    /// The blind-index key: fingerprints are computed again.
+    IndexKey,
+}
+
+/// State of a rotation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RotationState {
+    /// The rotation is in progress, and continues after a restart.
+    Running,
+    /// It waits to be resumed.
+    Paused,
+    /// All tokens are done.
+    Finished,
+}
+
+/// Progress of a rotation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RotationRow {
+    /// The kind of key that it replaces.
+    pub kind: RotationKind,
+    /// The target key version.
+    pub to: u32,
+    /// Its state.
+    pub state: RotationState,
+    /// The last token that is done; none before the first.
+    pub after: Option<CardToken>,
+    /// How many tokens are done.
+    pub done: u64,
+    /// Whether the old key is destroyed when the rotation ends.
+    pub shred: bool,
+    /// Last change.
+    pub updated_at: UnixMillis,
+}
+
+/// Progress of an import.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportRow {
+    /// The target domain.
+    pub domain: TokenDomain,
+    /// The ID of the request that started the import, which identifies it.
+    pub import: RequestId,
+    /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
+    pub source: [u8; 32],
+    /// Lines that are done.
+    pub lines: u64,
+    /// How many of them were rejected.
+    pub rejected: u64,
+    /// Last change.
+    pub updated_at: UnixMillis,
+}
+
+/// Progress of a rotation or an import. It belongs in the same write batch as the work it records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CursorWrite {
+    /// Records that a rotation has processed another page of card tokens. Fails with `VaultConflict::Cursor` unless
+    /// the rotation is running and the page comes after the previous one.
+    Rotated {
+        /// The domain.
+        domain: TokenDomain,
+        /// The kind of key being rotated.
+        kind: RotationKind,
+        /// The last token of the page.
+        after: CardToken,
+        /// How many tokens the page had.
+        tokens: u32,
+        /// Time of the write.
+        at: UnixMillis,
+    },
+    /// A rotation is paused, resumed or finished. If its present state does not allow that: `VaultConflict::Cursor`.
+    SetRotation {
+        /// The domain.
+        domain: TokenDomain,
+        /// The kind of key being rotated.
+        kind: RotationKind,
+        /// The new state.
+        state: RotationState,
+        /// Time of the write.
+        at: UnixMillis,
+    },
+    /// Records the line that an import has reached. Fails with `VaultConflict::Import` if the import would move
+    /// backwards or change its source file.
+    Imported(ImportRow),
+}
