@@ -97,6 +97,17 @@ impl Refusal {
         if let Cause::Limit { available_in_s, .. } = self.cause.as_deref()? { *available_in_s } else { None }
     }
 
+    /// Deprecated name of [`Self::available_in_s`].
+    pub fn room_in_s(&self) -> Option<u64> {
+        self.available_in_s()
+    }
+
+    /// Deprecated name of [`Self::with_cause`].
+    #[must_use]
+    pub fn because(self, cause: Cause) -> Self {
+        self.with_cause(cause)
+    }
+
     /// Why a voter that has answered cannot vote.
     pub fn voter_reason(&self) -> Option<Reason> {
         if let Cause::Voter(reason) = self.cause.as_deref()? { Some(*reason) } else { None }
