@@ -1,4 +1,4 @@
-//! The generated half of `proto/`: messages, clients, servers and the descriptor set that reflection serves.
+//! Generates Rust from `proto/`: the gRPC API with its descriptor set, the signed messages and the audit log entries.
 //!
 //! The code is committed: a build needs neither protoc nor a build script, and a change of the contract is seen in
 //! review.
@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 
 /// Where the contract is, below the root of the workspace.
 const PROTO_ROOT: &str = "proto";
-/// The only package there is, as a directory below [`PROTO_ROOT`].
+/// The package of the gRPC API, as a directory below [`PROTO_ROOT`].
 const PACKAGE_DIR: &str = "tally/v1";
 /// Where the generated files go, below the root of the workspace.
 const GENERATED_DIR: &str = "proto/src/generated";
@@ -34,48 +34,98 @@ const SECRET_MESSAGES: [&str; 12] = [
     ".tally.v1.BatchRevealRequest",
 ];
 
+/// The schema of signed messages and audit log entries, below the root of the workspace.
+const FORMATS_ROOT: &str = "proto/formats";
+
+/// A package of the schema in [`FORMATS_ROOT`].
+struct FormatPackage {
+    name: &'static str,
+    /// Where its code goes. Rust allows a type's methods only in the crate that defines the type.
+    directory: &'static str,
+    /// The packages that it imports, each with its Rust path.
+    imports: &'static [(&'static str, &'static str)],
+}
+
+const FORMATS: (&str, &str) = (".tally.formats.v1", "::tally_formats");
+const RECORDS: (&str, &str) = (".tally.records.v1", "::tally_domain::records");
+const FORMAT_PACKAGES: [FormatPackage; 3] = [
+    FormatPackage { name: "tally.formats.v1", directory: "proto/formats/src/generated", imports: &[] },
+    FormatPackage { name: "tally.records.v1", directory: "libs/domain/src/generated", imports: &[FORMATS] },
+    FormatPackage { name: "tally.audit.v1", directory: "libs/audit/src/generated", imports: &[FORMATS, RECORDS] },
+];
+
 /// Contents by file name.
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Generates and writes what differs; removes what is no longer generated.
+/// Writes the generated files that differ, and removes those that are no longer generated.
 pub fn write(root: &Path) -> anyhow::Result<()> {
-    let (generated, found) = (generate(root)?, committed(root)?);
-    let directory = root.join(GENERATED_DIR);
-    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    for name in differing_names(&generated, &found) {
-        let path = directory.join(name);
-        match generated.get(name) {
-            Some(content) => fs::write(&path, content),
-            None => fs::remove_file(&path),
+    for (relative, generated) in generate(root)? {
+        let directory = root.join(relative);
+        fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+        for name in differing_names(&generated, &committed(&directory)?) {
+            let path = directory.join(name);
+            match generated.get(name) {
+                Some(content) => fs::write(&path, content),
+                None => fs::remove_file(&path),
+            }
+            .with_context(|| format!("cannot change {}", path.display()))?;
+            println!("codegen: {relative}/{name}");
         }
-        .with_context(|| format!("cannot change {}", path.display()))?;
-        println!("codegen: {GENERATED_DIR}/{name}");
     }
     Ok(())
 }
 
 /// Fails if [`write`] would change anything.
 pub fn check(root: &Path) -> anyhow::Result<()> {
-    let (generated, found) = (generate(root)?, committed(root)?);
-    let names = differing_names(&generated, &found);
-    ensure!(
-        names.is_empty(),
-        "{GENERATED_DIR}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
-        names.join(", ")
-    );
+    for (relative, generated) in generate(root)? {
+        let found = committed(&root.join(relative))?;
+        let names = differing_names(&generated, &found);
+        ensure!(
+            names.is_empty(),
+            "{relative}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
+            names.join(", ")
+        );
+    }
     Ok(())
 }
 
 /// Compiles the `.proto` files, with their comments.
 pub(crate) fn compile(root: &Path) -> anyhow::Result<protox::Compiler> {
-    let proto_root = root.join(PROTO_ROOT);
-    let mut compiler = protox::Compiler::new([&proto_root])?;
+    compile_package(&root.join(PROTO_ROOT), PACKAGE_DIR)
+}
+
+fn compile_package(proto_root: &Path, package_dir: &str) -> anyhow::Result<protox::Compiler> {
+    let mut compiler = protox::Compiler::new([proto_root])?;
     compiler.include_imports(true).include_source_info(true);
-    compiler.open_files(contract_files(&proto_root)?)?;
+    compiler.open_files(proto_files(&proto_root.join(package_dir))?)?;
     Ok(compiler)
 }
 
-fn generate(root: &Path) -> anyhow::Result<Files> {
+/// Returns the files of each generated directory.
+fn generate(root: &Path) -> anyhow::Result<BTreeMap<&'static str, Files>> {
+    let mut directories = BTreeMap::from([(GENERATED_DIR, generate_api(root)?)]);
+    for package in &FORMAT_PACKAGES {
+        directories.insert(package.directory, generate_formats(root, package)?);
+    }
+    Ok(directories)
+}
+
+fn generate_formats(root: &Path, package: &FormatPackage) -> anyhow::Result<Files> {
+    let compiler = compile_package(&root.join(FORMATS_ROOT), &package.name.replace('.', "/"))?;
+    let out = tempfile::tempdir()?;
+    // The canonical encoding sorts a map's entries by key.
+    let mut builder = tonic_prost_build::configure().emit_rerun_if_changed(false).btree_map(".").out_dir(out.path());
+    for (name, rust_path) in package.imports {
+        builder = builder.extern_path(*name, *rust_path);
+    }
+    builder.compile_fds(compiler.file_descriptor_set())?;
+    let name = format!("{}.rs", package.name);
+    // prost omits `Eq` for a message with a list of messages. The schema has no floats, so every message can have it.
+    let code = fs::read_to_string(out.path().join(&name))?.replace("PartialEq, ::prost::", "PartialEq, Eq, ::prost::");
+    Ok(Files::from([(name, code.into_bytes())]))
+}
+
+fn generate_api(root: &Path) -> anyhow::Result<Files> {
     let mut compiler = compile(root)?;
     let out = tempfile::tempdir()?;
     tonic_prost_build::configure()
@@ -91,9 +141,8 @@ fn generate(root: &Path) -> anyhow::Result<Files> {
 }
 
 /// Sorted, so that the output does not depend on the file system.
-fn contract_files(proto_root: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let directory = proto_root.join(PACKAGE_DIR);
-    let mut files: Vec<PathBuf> = read_dir(&directory)?
+fn proto_files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files: Vec<PathBuf> = read_dir(directory)?
         .into_keys()
         .filter(|name| Path::new(name).extension().is_some_and(|extension| extension == "proto"))
         .map(|name| directory.join(name))
@@ -103,9 +152,8 @@ fn contract_files(proto_root: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn committed(root: &Path) -> anyhow::Result<Files> {
-    let directory = root.join(GENERATED_DIR);
-    if directory.is_dir() { read_dir(&directory) } else { Ok(Files::new()) }
+fn committed(directory: &Path) -> anyhow::Result<Files> {
+    if directory.is_dir() { read_dir(directory) } else { Ok(Files::new()) }
 }
 
 fn read_dir(directory: &Path) -> anyhow::Result<Files> {

@@ -12,7 +12,24 @@ fn contract() -> TempDir {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir_all(root.path().join("proto/tally/v1")).unwrap();
     fs::write(root.path().join("proto/tally/v1/greeter.proto"), CONTRACT).unwrap();
+    for package in ["formats", "records", "audit"] {
+        let directory = root.path().join(format!("proto/formats/tally/{package}/v1"));
+        let schema =
+            format!("syntax = 'proto3'; package tally.{package}.v1; message M {{ map<string, bytes> m = 1; }}");
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("m.proto"), schema).unwrap();
+    }
     root
+}
+
+#[test]
+fn signed_formats_have_sorted_maps_and_are_checked() {
+    let root = contract();
+    write(root.path()).unwrap();
+    let file = root.path().join("proto/formats/src/generated/tally.formats.v1.rs");
+    assert!(fs::read_to_string(&file).unwrap().contains("BTreeMap"));
+    fs::write(file, "// edited").unwrap();
+    assert!(check(root.path()).unwrap_err().to_string().contains("tally.formats.v1.rs"));
 }
 
 #[test]

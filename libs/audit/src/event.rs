@@ -18,6 +18,7 @@ pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
 pub use limit::BucketSnapshot;
 pub use token::{DomainChanged, TokensUsed, digest_of};
 
+use crate::schema::Entry;
 use prost::Message as _;
 use tally_domain::boot::SignedMessage;
 use tally_domain::detached::ContentId;
@@ -356,7 +357,7 @@ pub enum BadLogEntry {
 impl Event {
     /// The bytes that are hashed into the log.
     pub fn to_entry(&self) -> Vec<u8> {
-        wire::Entry::from(self).encode_to_vec()
+        Entry::from(self).encode_to_vec()
     }
 
     /// Parses an audit log entry strictly.
@@ -367,7 +368,7 @@ impl Event {
         if entry.len() > ENTRY_MAX_BYTES {
             return Err(BadLogEntry::Oversized);
         }
-        let wire: wire::Entry = decode_canonical(entry).map_err(|_| BadLogEntry::NotCanonical)?;
+        let wire: Entry = decode_canonical(entry).map_err(|_| BadLogEntry::NotCanonical)?;
         if wire.version != ENTRY_VERSION {
             return Err(BadLogEntry::Version(wire.version));
         }

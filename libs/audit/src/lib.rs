@@ -10,6 +10,7 @@ pub mod event;
 pub mod export;
 pub mod merkle;
 pub mod note;
+mod schema;
 pub mod verify;
 
 pub use checkpoint::Checkpoint;

@@ -14,6 +14,7 @@ use tally_domain::hsm_object::{HomeKey, VaultKey};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use tally_domain::{ClusterId, Digest, HsmKeyRecord, KeyName, Material, NodeName, SecretBytes, UnixMillis};
+use tally_formats::ManifestBody;
 
 /// DSSE payload type of a manifest.
 const MANIFEST_TYPE: &str = "application/vnd.tally.home-manifest.v1+protobuf";
@@ -49,16 +50,6 @@ pub struct Manifest {
     pub created_at: UnixMillis,
     /// The digest of each key's file.
     pub keys: BTreeMap<KeyName, Digest>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct ManifestBody {
-    #[prost(uint64, tag = "1")]
-    generation: u64,
-    #[prost(uint64, tag = "2")]
-    made_ms: u64,
-    #[prost(btree_map = "string, bytes", tag = "3")]
-    keys: BTreeMap<String, Vec<u8>>,
 }
 
 impl Machine {

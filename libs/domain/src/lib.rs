@@ -11,6 +11,7 @@ mod crypto;
 pub mod facts;
 mod keys;
 mod limits;
+pub mod records;
 mod request;
 mod signing;
 

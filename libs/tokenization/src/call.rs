@@ -7,6 +7,7 @@ use tally_domain::digest::{Digest, TaggedHash};
 use tally_domain::intent::{Action, BadIntent, decode_canonical};
 use tally_domain::token::CardToken;
 use tally_domain::{RequestId, Subject};
+use tally_formats::TokenCallBody;
 
 /// Bytes of the salt in a commitment: as strong as the hash.
 pub const SALT_BYTES: usize = 32;
@@ -148,33 +149,14 @@ pub fn commitment(salt: &[u8; SALT_BYTES], card: &[u8], subject: Option<&Subject
     TaggedHash::new("tally/v1/card").field(salt).field(card).field(subject.as_bytes()).finish()
 }
 
-/// [`TokenCall`] as protobuf; field numbers are those of `TokenCallBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint32, tag = "1")]
-    action: u32,
-    #[prost(string, tag = "2")]
-    purpose: String,
-    #[prost(string, tag = "3")]
-    token: String,
-    #[prost(uint32, tag = "4")]
-    form: u32,
-    #[prost(bytes = "vec", tag = "5")]
-    card: Vec<u8>,
-    #[prost(bytes = "vec", tag = "6")]
-    subject: Vec<u8>,
-    #[prost(uint32, tag = "7")]
-    rows_max: u32,
-    #[prost(bytes = "vec", tag = "8")]
-    import: Vec<u8>,
-    #[prost(bytes = "vec", tag = "9")]
-    source: Vec<u8>,
-}
-
 impl TokenCall {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut body = Body { action: self.call.action().number(), purpose: self.purpose.clone(), ..Body::default() };
+        let mut body = TokenCallBody {
+            action: self.call.action().number(),
+            purpose: self.purpose.clone(),
+            ..TokenCallBody::default()
+        };
         match &self.call {
             Call::Tokenize { card } | Call::Search { card } => body.card = card.0.to_vec(),
             Call::Reveal { token, form } => (body.token, body.form) = (token.to_string(), form.number()),
@@ -198,7 +180,7 @@ impl TokenCall {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
+        let body: TokenCallBody = decode_canonical(bytes)?;
         let call = Self { call: call(&body)?, purpose: body.purpose };
         let plain = call.purpose.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
         if call.purpose.len() > PURPOSE_MAX_BYTES || !plain {
@@ -209,7 +191,7 @@ impl TokenCall {
     }
 }
 
-fn call(b: &Body) -> Result<Call, BadIntent> {
+fn call(b: &TokenCallBody) -> Result<Call, BadIntent> {
     let bad = |field| BadIntent::Field { field };
     let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(bad(field));
     let token = || CardToken::parse(&b.token).map_err(|_| bad("token"));

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use tally_domain::intent::{BadIntent, decode_canonical};
+use tally_formats::DomainChangeBody;
 
 /// The kind of a domain's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,22 +113,12 @@ impl std::fmt::Display for DomainChange {
     }
 }
 
-/// [`DomainChange`] as protobuf; field numbers are those of `DomainChangeBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint32, tag = "1")]
-    change: u32,
-    #[prost(uint32, tag = "2")]
-    key: u32,
-    #[prost(uint32, tag = "3")]
-    version: u32,
-}
-
 impl DomainChange {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(self) -> Vec<u8> {
         let version = if let Self::Retire(_, version) = self { version } else { 0 };
-        Body { change: self.number(), key: self.key().map_or(0, RotatedKey::number), version }.encode_to_vec()
+        DomainChangeBody { change: self.number(), key: self.key().map_or(0, RotatedKey::number), version }
+            .encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -135,7 +126,7 @@ impl DomainChange {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
+        let body: DomainChangeBody = decode_canonical(bytes)?;
         let bad = |field| BadIntent::Field { field };
         let key = || RotatedKey::ALL.into_iter().find(|key| key.number() == body.key).ok_or(bad("key"));
         let change = match body.change {

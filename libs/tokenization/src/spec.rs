@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use tally_domain::intent::{BadIntent, decode_canonical};
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, NodeName, Tenant, UnixMillis};
+use tally_formats::TokenDomainBody;
 
 /// Deprecated name of [`Reversibility`].
 pub use self::Reversibility as Keeping;
@@ -99,29 +100,6 @@ pub enum BadSpec {
 #[must_use]
 pub struct Checked(DomainSpec);
 
-/// [`DomainSpec`] as protobuf; field numbers are those of `TokenDomainBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(string, tag = "3")]
-    home: String,
-    #[prost(uint32, tag = "4")]
-    format: u32,
-    #[prost(uint32, tag = "5")]
-    reuse: u32,
-    #[prost(uint32, tag = "6")]
-    keeping: u32,
-    #[prost(uint32, tag = "7")]
-    uses: u32,
-    #[prost(uint32, tag = "8")]
-    life_s: u32,
-    #[prost(uint32, repeated, tag = "9")]
-    brands: Vec<u32>,
-}
-
 impl DomainSpec {
     /// The canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -130,7 +108,7 @@ impl DomainSpec {
             Reversibility::Reversible { mode: Mode::Hybrid, uses } => (2, uses),
             Reversibility::OneWay => (3, None),
         };
-        Body {
+        TokenDomainBody {
             tenant: self.domain.tenant.as_str().into(),
             name: self.domain.name.as_str().into(),
             home: self.home.as_str().into(),
@@ -149,7 +127,7 @@ impl DomainSpec {
     /// # Errors
     /// [`BadSpec::Encoding`]. The specification itself is not checked yet: see [`DomainSpec::check`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSpec> {
-        let b: Body = decode_canonical(bytes)?;
+        let b: TokenDomainBody = decode_canonical(bytes)?;
         let bad = |field| BadIntent::Field { field };
         let small = |n: u32| u8::try_from(n).ok();
         let uses = NonZeroU32::new(b.uses);

@@ -7,6 +7,7 @@ use crate::error::{BundleError, Problem};
 use prost::Message as _;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{ClusterId, Digest, Edition, UnixMillis};
+use tally_formats::{BundleBody, BundleFileBody};
 
 /// DSSE payload type of a bundle.
 pub const BUNDLE_TYPE: &str = "application/vnd.tally.bundle.v1+protobuf";
@@ -50,35 +51,6 @@ pub struct Validity {
     pub not_before: UnixMillis,
     /// The end, exclusive.
     pub not_after: UnixMillis,
-}
-
-/// A bundle as protobuf. The encoding is canonical because it has no maps or floats, and files are sorted by path.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Body {
-    #[prost(uint32, tag = "1")]
-    pub(super) format: u32,
-    #[prost(string, tag = "2")]
-    pub(super) cluster: String,
-    #[prost(uint64, tag = "3")]
-    pub(super) version: u64,
-    #[prost(bytes = "vec", tag = "4")]
-    pub(super) previous: Vec<u8>,
-    #[prost(uint64, tag = "5")]
-    pub(super) not_before_ms: u64,
-    #[prost(uint64, tag = "6")]
-    pub(super) not_after_ms: u64,
-    #[prost(uint64, tag = "7")]
-    pub(super) loosening_delay_ms: u64,
-    #[prost(message, repeated, tag = "8")]
-    pub(super) files: Vec<FileBody>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct FileBody {
-    #[prost(string, tag = "1")]
-    pub(super) path: String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub(super) content: Vec<u8>,
 }
 
 /// The contents of `bundle.toml`.
@@ -133,8 +105,9 @@ fn edition(source: &Source<'_>, number: &toml::Spanned<u32>) -> Result<Edition, 
 impl Header {
     /// The unsigned envelope of a bundle with these files.
     pub(super) fn pack(&self, files: &Files) -> Envelope {
-        let file = |(path, content): (&String, &Vec<u8>)| FileBody { path: path.clone(), content: content.clone() };
-        let body = Body {
+        let file =
+            |(path, content): (&String, &Vec<u8>)| BundleFileBody { path: path.clone(), content: content.clone() };
+        let body = BundleBody {
             format: FORMAT,
             cluster: self.cluster.as_str().into(),
             version: self.version,

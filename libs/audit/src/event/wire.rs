@@ -11,218 +11,15 @@ mod token;
 mod verdict;
 
 use super::{BadLogEntry, ENTRY_VERSION, Event, EventBody, Origin};
+use crate::schema::entry::Body;
+use crate::schema::intent_received::Sender;
+use crate::schema::{
+    BackedUp, BanLifted, Banned, Boot, CompletedBody, Content, DecidedBody, Entry, IntentReceived, Released,
+    SessionFailed, StateSynced,
+};
 use fields::{digest, key, node, request_id, tenant};
-use tally_domain::boot::SignedMessage;
 use tally_domain::detached::ContentId;
-use tally_domain::dsse::Envelope;
-use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::RetirementCertificate;
-use tally_domain::key::epoch::EpochCertificate;
-use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Attempt, ClientId, Epoch, Incarnation, UnixMillis};
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Entry {
-    #[prost(uint32, tag = "1")]
-    pub(super) version: u32,
-    #[prost(string, tag = "2")]
-    node: String,
-    #[prost(uint64, tag = "3")]
-    incarnation: u64,
-    #[prost(uint64, tag = "4")]
-    time_ms: u64,
-    #[prost(
-        oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, \
-             51, 52, 53, 60, 70, 71, 72, 80, 95, 100, 101, 102, 110, 115"
-    )]
-    body: Option<Body>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum Body {
-    #[prost(message, tag = "10")]
-    Boot(Boot),
-    #[prost(message, tag = "11")]
-    IntentReceived(IntentReceived),
-    #[prost(message, tag = "12")]
-    Decided(decided::DecidedBody),
-    #[prost(message, tag = "13")]
-    Voted(SignedMessage),
-    #[prost(message, tag = "14")]
-    Released(Released),
-    #[prost(message, tag = "15")]
-    Abandoned(SignedMessage),
-    #[prost(message, tag = "16")]
-    Completed(completed::CompletedBody),
-    #[prost(bytes = "vec", tag = "17")]
-    KeyPending(Vec<u8>),
-    #[prost(message, tag = "18")]
-    KeyActive(KeyCertificate),
-    #[prost(message, tag = "19")]
-    Banned(Banned),
-    #[prost(message, tag = "20")]
-    SessionFailed(SessionFailed),
-    #[prost(bytes = "vec", tag = "21")]
-    HsmKeyPending(Vec<u8>),
-    #[prost(message, tag = "22")]
-    HsmKeyActive(HsmKeyCertificate),
-    #[prost(message, tag = "23")]
-    KekCreated(kek::KekCreatedBody),
-    #[prost(message, tag = "24")]
-    KekChanged(kek::KekChangedBody),
-    #[prost(message, tag = "115")]
-    HsmKeyRestored(kek::HsmKeyRestoredBody),
-    #[prost(message, tag = "25")]
-    Wrapped(kek::WrappedBody),
-    #[prost(message, tag = "30")]
-    BanLifted(BanLifted),
-    #[prost(message, tag = "95")]
-    StateSynced(StateSynced),
-    #[prost(message, tag = "35")]
-    Content(Content),
-    #[prost(message, tag = "40")]
-    Frozen(SignedMessage),
-    #[prost(message, tag = "41")]
-    UnfreezeVoted(SignedMessage),
-    #[prost(message, tag = "42")]
-    Unfrozen(UnfreezeCertificate),
-    #[prost(message, tag = "100")]
-    EpochVoted(SignedMessage),
-    #[prost(message, tag = "101")]
-    EpochActive(EpochCertificate),
-    #[prost(bytes = "vec", tag = "102")]
-    EpochErased(Vec<u8>),
-    #[prost(message, tag = "43")]
-    RetirementVoted(SignedMessage),
-    #[prost(message, tag = "44")]
-    RetirementCertified(RetirementCertificate),
-    #[prost(string, tag = "45")]
-    KeyErased(String),
-    #[prost(message, tag = "110")]
-    BackedUp(BackedUp),
-    #[prost(message, tag = "50")]
-    ApprovalPending(approval::ApprovalPendingBody),
-    #[prost(message, tag = "51")]
-    ApproverDecided(Envelope),
-    #[prost(message, tag = "52")]
-    Cancelled(Envelope),
-    #[prost(message, tag = "53")]
-    OutcomeReported(Envelope),
-    #[prost(message, tag = "60")]
-    Bundle(bundle::BundleBody),
-    #[prost(message, tag = "70")]
-    Certified(QuorumCertificate),
-    #[prost(message, tag = "71")]
-    DomainChanged(token::DomainChangedBody),
-    #[prost(message, tag = "72")]
-    TokensUsed(token::TokensUsedBody),
-    #[prost(message, tag = "80")]
-    RestoreAccepted(SignedMessage),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Boot {
-    #[prost(message, optional, tag = "1")]
-    boot_cert: Option<Envelope>,
-    #[prost(bytes = "vec", tag = "2")]
-    bundle: Vec<u8>,
-    #[prost(string, tag = "3")]
-    version: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct IntentReceived {
-    #[prost(message, optional, tag = "1")]
-    envelope: Option<Envelope>,
-    #[prost(bytes = "vec", tag = "2")]
-    digest: Vec<u8>,
-    #[prost(oneof = "From_", tags = "3, 4")]
-    from: Option<From_>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Content {
-    #[prost(bytes = "vec", tag = "1")]
-    id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    chunk: Vec<u8>,
-}
-
-/// [`Origin`] as protobuf.
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum From_ {
-    #[prost(string, tag = "3")]
-    Client(String),
-    #[prost(string, tag = "4")]
-    Peer(String),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Released {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(uint32, tag = "3")]
-    attempt: u32,
-    #[prost(message, optional, tag = "4")]
-    certificate: Option<QuorumCertificate>,
-    #[prost(bytes = "vec", tag = "5")]
-    partial_digest: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Banned {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(uint32, tag = "2")]
-    epoch: u32,
-    #[prost(string, tag = "3")]
-    peer: String,
-    #[prost(string, tag = "4")]
-    check: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct BackedUp {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(uint32, tag = "2")]
-    epoch: u32,
-    #[prost(bytes = "vec", tag = "3")]
-    file: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    recovery_key: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct StateSynced {
-    #[prost(string, repeated, tag = "1")]
-    sync_sources: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct BanLifted {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(string, tag = "2")]
-    peer: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct SessionFailed {
-    #[prost(bytes = "vec", optional, tag = "1")]
-    request_id: Option<Vec<u8>>,
-    #[prost(string, tag = "2")]
-    reason: String,
-    #[prost(string, optional, tag = "3")]
-    culprit: Option<String>,
-    #[prost(string, repeated, tag = "4")]
-    missing: Vec<String>,
-}
 
 impl From<&Event> for Entry {
     fn from(e: &Event) -> Self {
@@ -247,16 +44,16 @@ impl From<&EventBody> for Body {
             EventBody::IntentReceived { envelope, from, digest } => Self::IntentReceived(IntentReceived {
                 envelope: Some(envelope.clone()),
                 digest: digest.0.to_vec(),
-                from: Some(from.into()),
+                sender: Some(from.into()),
             }),
             EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
-                Self::Decided(decided::DecidedBody {
+                Self::Decided(DecidedBody {
                     tenant: tenant.as_str().into(),
                     request_id: request_id.0.to_vec(),
                     intent_digest: intent_digest.0.to_vec(),
                     bundle: bundle.0.to_vec(),
                     summary: summary.clone(),
-                    verdict: Some(verdict.into()),
+                    decision: Some(verdict.into()),
                     limits: limits.iter().map(Into::into).collect(),
                 })
             }
@@ -274,7 +71,7 @@ impl From<&EventBody> for Body {
             EventBody::Certified { certificate } => Self::Certified(certificate.clone()),
             EventBody::Abandoned { message } => Self::Abandoned(message.clone()),
             EventBody::Completed { tenant, request_id, intent_digest, key, signatures } => {
-                Self::Completed(completed::CompletedBody::new(tenant, request_id, intent_digest, key, signatures))
+                Self::Completed(CompletedBody::new(tenant, request_id, intent_digest, key, signatures))
             }
             EventBody::KeyPending { record } => Self::KeyPending(record.clone()),
             EventBody::KeyActive { certificate } => Self::KeyActive(certificate.clone()),
@@ -331,7 +128,7 @@ impl From<&EventBody> for Body {
     }
 }
 
-impl From<&Origin> for From_ {
+impl From<&Origin> for Sender {
     fn from(from: &Origin) -> Self {
         match from {
             Origin::Client(c) => Self::Client(c.as_str().into()),
@@ -366,16 +163,16 @@ impl TryFrom<Body> for EventBody {
             Body::IntentReceived(i) => Self::IntentReceived {
                 envelope: i.envelope.ok_or(BadLogEntry::Field("envelope"))?,
                 digest: digest("digest", &i.digest)?,
-                from: match i.from.ok_or(BadLogEntry::Field("from"))? {
-                    From_::Client(c) => Origin::Client(ClientId::parse(&c).map_err(|_| BadLogEntry::Field("from"))?),
-                    From_::Peer(n) => Origin::Peer(node("from", &n)?),
+                from: match i.sender.ok_or(BadLogEntry::Field("from"))? {
+                    Sender::Client(c) => Origin::Client(ClientId::parse(&c).map_err(|_| BadLogEntry::Field("from"))?),
+                    Sender::Peer(n) => Origin::Peer(node("from", &n)?),
                 },
             },
             Body::Decided(d) => Self::Decided {
                 tenant: tenant(&d.tenant)?,
                 request_id: request_id(&d.request_id)?,
                 intent_digest: digest("intent_digest", &d.intent_digest)?,
-                verdict: d.verdict.ok_or(BadLogEntry::Field("verdict"))?.into(),
+                verdict: d.decision.ok_or(BadLogEntry::Field("verdict"))?.into(),
                 bundle: digest("bundle", &d.bundle)?,
                 summary: d.summary,
                 limits: d.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,

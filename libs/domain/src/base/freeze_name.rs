@@ -2,6 +2,7 @@
 
 use crate::base::digest::Digest;
 use crate::base::ids::{KeyName, NodeName};
+use std::fmt;
 
 /// The scope of a freeze.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,9 +16,11 @@ use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::quorum::{Quorum, quorum_without};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
+pub use crate::records::BundleCertificate;
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::{BundleVetoBody, BundleVoteBody};
 
 /// DSSE payload type of a node's vote for a bundle.
 pub const BUNDLE_VOTE_TYPE: &str = "application/vnd.tally.bundle-vote.v1+protobuf";
@@ -60,34 +62,6 @@ pub struct BundleVeto {
     pub time: UnixMillis,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct VoteBody {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(bytes = "vec", tag = "2")]
-    previous: Vec<u8>,
-    #[prost(uint64, tag = "3")]
-    version: u64,
-    #[prost(bytes = "vec", tag = "4")]
-    digest: Vec<u8>,
-    #[prost(string, repeated, tag = "40")]
-    excluded: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct VetoBody {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(uint64, tag = "2")]
-    version: u64,
-    #[prost(bytes = "vec", tag = "3")]
-    digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    intent: Vec<u8>,
-    #[prost(uint64, tag = "5")]
-    time_ms: u64,
-}
-
 impl BundleName {
     fn from_parts(version: u64, digest: &[u8]) -> Option<Self> {
         Some(Self { version, digest: Digest::from_slice(digest)? })
@@ -103,7 +77,7 @@ impl std::fmt::Display for BundleName {
 impl BundleVote {
     /// The canonical bytes, which nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
-        VoteBody {
+        BundleVoteBody {
             cluster: self.cluster.as_str().into(),
             previous: self.previous.0.to_vec(),
             version: self.bundle.version,
@@ -133,11 +107,11 @@ impl BundleVote {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let body: VoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let body: BundleVoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
-    fn from_body(b: &VoteBody) -> Option<Self> {
+    fn from_body(b: &BundleVoteBody) -> Option<Self> {
         if !b.excluded.is_sorted_by(|a, b| a < b) {
             return None;
         }
@@ -153,7 +127,7 @@ impl BundleVote {
 impl BundleVeto {
     /// The canonical bytes, which the node signs.
     pub fn to_bytes(&self) -> Vec<u8> {
-        VetoBody {
+        BundleVetoBody {
             cluster: self.cluster.as_str().into(),
             version: self.bundle.version,
             digest: self.bundle.digest.0.to_vec(),
@@ -183,11 +157,11 @@ impl BundleVeto {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let body: VetoBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let body: BundleVetoBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
-    fn from_body(b: &VetoBody) -> Option<Self> {
+    fn from_body(b: &BundleVetoBody) -> Option<Self> {
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             bundle: BundleName::from_parts(b.version, &b.digest)?,
@@ -195,14 +169,6 @@ impl BundleVeto {
             time: UnixMillis(b.time_ms),
         })
     }
-}
-
-/// The quorum certificate for a bundle. It proves the bundle's activation to any node.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct BundleCertificate {
-    /// One vote of each node.
-    #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<SignedMessage>,
 }
 
 impl BundleCertificate {

@@ -5,10 +5,12 @@ use crate::base::digest::Digest;
 use crate::base::ids::{ClusterId, Incarnation, NodeName};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{BadSignature, Envelope, SigningKey, VerifyingKey};
+pub use crate::records::SignedMessage;
 use crate::request::intent::decode_canonical;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeMap;
+use tally_formats::BootCertBody;
 
 /// Deprecated name of [`SignedMessage`].
 pub use self::SignedMessage as Statement;
@@ -30,18 +32,6 @@ pub struct BootCert {
     pub incarnation: Incarnation,
     /// Public half of the boot key.
     pub boot_key: VerifyingKey,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    node: String,
-    #[prost(uint64, tag = "3")]
-    incarnation: u64,
-    #[prost(string, tag = "4")]
-    boot_key: String,
 }
 
 /// Why a boot certificate, or a message signed under one, fails verification.
@@ -67,7 +57,7 @@ impl From<BadSignature> for BadSignedMessage {
 impl BootCert {
     /// The bytes that the identity key signs, inside [`crate::crypto::dsse::pae`] with [`PAYLOAD_TYPE`].
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        BootCertBody {
             cluster: self.cluster.as_str().into(),
             node: self.node.as_str().into(),
             incarnation: self.incarnation.0,
@@ -85,7 +75,7 @@ impl BootCert {
         if let Some(cert) = roster.boot_cache.get(&digest, roster) {
             return Ok(cert);
         }
-        let body: Body = decode_canonical(&envelope.payload).map_err(|_| BadSignedMessage::Malformed)?;
+        let body: BootCertBody = decode_canonical(&envelope.payload).map_err(|_| BadSignedMessage::Malformed)?;
         let cert = Self {
             cluster: ClusterId::parse(&body.cluster).map_err(|_| BadSignedMessage::Malformed)?,
             node: NodeName::parse(&body.node).map_err(|_| BadSignedMessage::Malformed)?,
@@ -139,17 +129,6 @@ impl PartialEq for BootCertCache {
 
 impl Eq for BootCertCache {}
 
-/// A node's message, signed with its boot key, together with the boot certificate.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct SignedMessage {
-    /// The message and the boot key's signature.
-    #[prost(message, optional, tag = "1")]
-    pub signed: Option<Envelope>,
-    /// The boot key's certificate.
-    #[prost(message, optional, tag = "2")]
-    pub boot_cert: Option<Envelope>,
-}
-
 impl SignedMessage {
     /// Signs `body` as `payload_type`.
     pub fn sign(payload_type: &str, body: Vec<u8>, boot_key: &SigningKey, boot_cert: &Envelope) -> Self {
@@ -180,7 +159,7 @@ impl SignedMessage {
 
     /// Returns the claimed signer and the signed bytes without verifying them. Used to display a node's own audit log.
     pub fn claimed(&self) -> Option<(NodeName, &[u8])> {
-        let cert: Body = decode_canonical(&self.boot_cert.as_ref()?.payload).ok()?;
+        let cert: BootCertBody = decode_canonical(&self.boot_cert.as_ref()?.payload).ok()?;
         Some((NodeName::parse(&cert.node).ok()?, &self.signed.as_ref()?.payload))
     }
 

@@ -10,15 +10,16 @@ pub use crate::base::freeze_name::{FreezeId, FreezeName, Scope};
 pub use spec::{FreezeSpec, UnfreezeSpec};
 
 use crate::base::digest::Digest;
-use crate::base::ids::{ClusterId, KeyName, NodeName};
+use crate::base::ids::{ClusterId, NodeName};
 use crate::base::time::UnixMillis;
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
+pub use crate::records::UnfreezeCertificate;
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use std::fmt;
+use tally_formats::{FreezeBody, FreezeNameBody, UnfreezeBody};
 
 /// DSSE payload type of a node's freeze announcement.
 pub const FREEZE_TYPE: &str = "application/vnd.tally.freeze.v1+protobuf";
@@ -59,45 +60,14 @@ pub struct Unfreeze {
     pub lifts: BTreeSet<FreezeName>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct FreezeBody {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    key: String,
-    #[prost(bytes = "vec", tag = "3")]
-    id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    intent: Vec<u8>,
-    #[prost(uint64, tag = "5")]
-    time_ms: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct UnfreezeBody {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(bytes = "vec", tag = "2")]
-    intent: Vec<u8>,
-    #[prost(message, repeated, tag = "3")]
-    lifts: Vec<NameBody>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct NameBody {
-    #[prost(string, tag = "1")]
-    by: String,
-    #[prost(bytes = "vec", tag = "2")]
-    id: Vec<u8>,
-}
-
-fn encode_names(names: &BTreeSet<FreezeName>) -> Vec<NameBody> {
-    names.iter().map(|name| NameBody { by: name.by.as_str().into(), id: name.id.0.to_vec() }).collect()
+fn encode_names(names: &BTreeSet<FreezeName>) -> Vec<FreezeNameBody> {
+    names.iter().map(|name| FreezeNameBody { by: name.by.as_str().into(), id: name.id.0.to_vec() }).collect()
 }
 
 /// Reads names in ascending order without repetition, so that each set has one encoding.
-fn decode_names(bodies: &[NameBody]) -> Option<BTreeSet<FreezeName>> {
-    let name = |b: &NameBody| Some(FreezeName { by: NodeName::parse(&b.by).ok()?, id: FreezeId::from_slice(&b.id)? });
+fn decode_names(bodies: &[FreezeNameBody]) -> Option<BTreeSet<FreezeName>> {
+    let name =
+        |b: &FreezeNameBody| Some(FreezeName { by: NodeName::parse(&b.by).ok()?, id: FreezeId::from_slice(&b.id)? });
     let names: Vec<FreezeName> = bodies.iter().map(name).collect::<Option<_>>()?;
     let ascending = names.is_sorted_by(|a, b| a < b);
     (ascending && (1..=LIFTS_MAX).contains(&names.len())).then(|| names.into_iter().collect())
@@ -193,15 +163,6 @@ impl Unfreeze {
             lifts: decode_names(&b.lifts)?,
         })
     }
-}
-
-/// A quorum certificate of matching unfreeze votes from a majority of nodes. It proves to any node that those freezes
-/// are lifted.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct UnfreezeCertificate {
-    /// One signed vote per node.
-    #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<SignedMessage>,
 }
 
 impl UnfreezeCertificate {

@@ -9,6 +9,8 @@ use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
+pub use tally_formats::StartBody;
+use tally_formats::{AcceptanceBody, LastLogEntryBody};
 
 /// DSSE payload type of a message that identifies a node's last audit log entry.
 pub const LAST_ENTRY_TYPE: &str = "application/vnd.tally.last-leaf.v1+protobuf";
@@ -62,37 +64,6 @@ pub struct Acceptance {
     pub starts: Vec<Start>,
     /// Time of the acceptance, by the clock of the operator's node.
     pub at: UnixMillis,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct LastLogEntryBody {
-    #[prost(uint64, tag = "1")]
-    index: u64,
-    #[prost(bytes = "vec", tag = "2")]
-    hash: Vec<u8>,
-}
-
-/// [`Start`] as protobuf.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct StartBody {
-    /// How many times the node had started.
-    #[prost(uint64, tag = "1")]
-    pub incarnation: u64,
-    /// Digest of the boot key's encoding.
-    #[prost(bytes = "vec", tag = "2")]
-    pub key: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct AcceptanceBody {
-    #[prost(string, tag = "1")]
-    node: String,
-    #[prost(uint64, tag = "2")]
-    entries_seen: u64,
-    #[prost(message, repeated, tag = "3")]
-    starts: Vec<StartBody>,
-    #[prost(uint64, tag = "4")]
-    at_ms: u64,
 }
 
 impl From<Start> for StartBody {

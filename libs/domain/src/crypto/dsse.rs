@@ -6,32 +6,8 @@
 use crate::base::digest::Digest;
 use ed25519_dalek::Signer as _;
 use p256::ecdsa::signature::Verifier as _;
+pub use tally_formats::{Envelope, Signature};
 use zeroize::Zeroizing;
-
-/// Signed bytes with their type and signatures.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Envelope {
-    /// The signed bytes, exactly as the signer encoded them.
-    #[prost(bytes = "vec", tag = "1")]
-    pub payload: Vec<u8>,
-    /// Type of the bytes. The signatures cover it too.
-    #[prost(string, tag = "2")]
-    pub payload_type: String,
-    /// One or more signatures over the pre-authentication encoding.
-    #[prost(message, repeated, tag = "3")]
-    pub signatures: Vec<Signature>,
-}
-
-/// One signature of an envelope.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Signature {
-    /// Text of the key that signed; a hint that is never trusted.
-    #[prost(string, tag = "1")]
-    pub key_id: String,
-    /// Ed25519: 64 bytes. P-256: r and s, 64 bytes, low s.
-    #[prost(bytes = "vec", tag = "2")]
-    pub signature: Vec<u8>,
-}
 
 /// The pre-authentication encoding: the bytes that a signature covers.
 pub fn pae(payload_type: &str, payload: &[u8]) -> Vec<u8> {

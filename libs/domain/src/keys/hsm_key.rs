@@ -12,9 +12,11 @@ use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::crypto::spki::PublicKey;
 use crate::keys::hsm_object::{KekId, KeyCheckValue, ObjectId};
+pub use crate::records::HsmKeyCertificate;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::{HsmKeyRecordBody, HsmKeySpecBody};
 
 /// DSSE payload type of a node's vote that assigns a name exclusively to one key.
 pub const HSM_KEY_TYPE: &str = "application/vnd.tally.hsm-key.v1+protobuf";
@@ -69,47 +71,10 @@ pub enum Material {
     },
 }
 
-/// [`HsmKeySpec`] as protobuf; field numbers are those of `HsmKeySpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct SpecBody {
-    #[prost(uint32, tag = "1")]
-    scheme: u32,
-    #[prost(uint32, tag = "2")]
-    purpose: u32,
-    #[prost(string, tag = "3")]
-    home: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(string, tag = "3")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "4")]
-    request_id: Vec<u8>,
-    #[prost(uint32, tag = "5")]
-    scheme: u32,
-    #[prost(uint32, tag = "6")]
-    purpose: u32,
-    #[prost(string, tag = "7")]
-    home: String,
-    #[prost(bytes = "vec", tag = "8")]
-    public_key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "9")]
-    kek_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "10")]
-    check_value: Vec<u8>,
-    #[prost(bytes = "vec", tag = "11")]
-    spec: Vec<u8>,
-}
-
 impl HsmKeySpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        SpecBody { scheme: self.scheme.number(), purpose: self.purpose.number(), home: self.home.as_str().into() }
+        HsmKeySpecBody { scheme: self.scheme.number(), purpose: self.purpose.number(), home: self.home.as_str().into() }
             .encode_to_vec()
     }
 
@@ -118,7 +83,7 @@ impl HsmKeySpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let b: SpecBody = decode_canonical(bytes)?;
+        let b: HsmKeySpecBody = decode_canonical(bytes)?;
         Ok(Self {
             scheme: HsmScheme::from_number(b.scheme).ok_or(BadIntent::Field { field: "scheme" })?,
             purpose: Purpose::from_number(b.purpose)
@@ -153,14 +118,14 @@ impl HsmKeyRecord {
 
     /// The canonical bytes, which nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut body = Body {
+        let mut body = HsmKeyRecordBody {
             cluster: self.cluster.as_str().into(),
             name: self.name.as_str().into(),
             tenant: self.tenant.as_str().into(),
             request_id: self.request_id.0.to_vec(),
             purpose: self.purpose.number(),
             home: self.home.as_str().into(),
-            ..Body::default()
+            ..HsmKeyRecordBody::default()
         };
         match &self.material {
             Material::Signing(public_key) => {
@@ -179,11 +144,11 @@ impl HsmKeyRecord {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let b: HsmKeyRecordBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         Self::from_body(&b).ok_or(BadSignedMessage::Malformed)
     }
 
-    fn from_body(b: &Body) -> Option<Self> {
+    fn from_body(b: &HsmKeyRecordBody) -> Option<Self> {
         let purpose = Purpose::from_number(b.purpose)?;
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
@@ -219,30 +184,21 @@ impl HsmKeyRecord {
     }
 }
 
-fn signing_material(b: &Body) -> Option<Material> {
+fn signing_material(b: &HsmKeyRecordBody) -> Option<Material> {
     let public_key = PublicKey::from_spki(&b.public_key).ok()?;
     let fits = HsmScheme::from_number(b.scheme)? == public_key.scheme() && b.kek_id.is_empty();
     (fits && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
 }
 
-fn kek_material(b: &Body) -> Option<Material> {
+fn kek_material(b: &HsmKeyRecordBody) -> Option<Material> {
     let (id, check_value) = (b.kek_id.as_slice().try_into().ok()?, b.check_value.as_slice().try_into().ok()?);
     let fits = b.scheme == 0 && b.public_key.is_empty() && b.spec.is_empty();
     fits.then_some(Material::Kek { id: KekId(id), check_value: KeyCheckValue(check_value) })
 }
 
-fn tokens_material(b: &Body) -> Option<Material> {
+fn tokens_material(b: &HsmKeyRecordBody) -> Option<Material> {
     let bare = b.scheme == 0 && b.public_key.is_empty() && b.kek_id.is_empty() && b.check_value.is_empty();
     Digest::from_slice(&b.spec).filter(|_| bare).map(|spec| Material::Tokens { spec })
-}
-
-/// A quorum certificate proving that a name belongs to this key. A majority of nodes, including the home node, has
-/// signed the same record.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct HsmKeyCertificate {
-    /// One signed record per node.
-    #[prost(message, repeated, tag = "1")]
-    pub signed_records: Vec<SignedMessage>,
 }
 
 impl HsmKeyCertificate {

@@ -6,6 +6,7 @@ use crate::keys::hsm_object::{KekId, KeyCheckValue};
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::fmt;
+use tally_formats::KekSpecBody;
 
 /// Minimum delay before a version is destroyed. A day leaves time to notice a mistaken or malicious request. Drills and
 /// tests configure less.
@@ -222,32 +223,19 @@ const DESTROY: u32 = 5;
 const CANCEL: u32 = 6;
 const REPLICATE: u32 = 7;
 
-/// [`KekSpec`] as protobuf; field numbers are those of `KekSpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint32, tag = "1")]
-    change: u32,
-    #[prost(uint32, tag = "2")]
-    version: u32,
-    #[prost(uint32, tag = "3")]
-    delay_s: u32,
-    #[prost(string, tag = "4")]
-    home: String,
-}
-
 impl KekSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let none = Body::default();
+        let none = KekSpecBody::default();
         let body = match self {
-            Self::Create { home } => Body { change: CREATE, home: home.as_str().into(), ..none },
+            Self::Create { home } => KekSpecBody { change: CREATE, home: home.as_str().into(), ..none },
             Self::Change(change) => match *change {
-                KekChange::Rotate => Body { change: ROTATE, ..none },
-                KekChange::Disable(n) => Body { change: DISABLE, version: n.0, ..none },
-                KekChange::Enable(n) => Body { change: ENABLE, version: n.0, ..none },
-                KekChange::Destroy(n, delay_s) => Body { change: DESTROY, version: n.0, delay_s, ..none },
-                KekChange::Cancel(n) => Body { change: CANCEL, version: n.0, ..none },
-                KekChange::Replicate(n) => Body { change: REPLICATE, version: n.0, ..none },
+                KekChange::Rotate => KekSpecBody { change: ROTATE, ..none },
+                KekChange::Disable(n) => KekSpecBody { change: DISABLE, version: n.0, ..none },
+                KekChange::Enable(n) => KekSpecBody { change: ENABLE, version: n.0, ..none },
+                KekChange::Destroy(n, delay_s) => KekSpecBody { change: DESTROY, version: n.0, delay_s, ..none },
+                KekChange::Cancel(n) => KekSpecBody { change: CANCEL, version: n.0, ..none },
+                KekChange::Replicate(n) => KekSpecBody { change: REPLICATE, version: n.0, ..none },
             },
         };
         body.encode_to_vec()
@@ -258,7 +246,7 @@ impl KekSpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let b: Body = decode_canonical(bytes)?;
+        let b: KekSpecBody = decode_canonical(bytes)?;
         let field = |field| BadIntent::Field { field };
         let version = || if b.version == 0 { Err(field("version")) } else { Ok(KekNumber(b.version)) };
         let spec = match b.change {

@@ -11,9 +11,11 @@ use crate::base::threshold::Threshold;
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
+pub use crate::records::KeyCertificate;
 use crate::request::intent::{decode_canonical, threshold_purpose};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::KeyRecordBody;
 
 /// DSSE payload type of a node's signed confirmation that it holds a share of exactly this key.
 pub const KEY_TYPE: &str = "application/vnd.tally.key.v1+protobuf";
@@ -68,42 +70,10 @@ impl KeyState {
     }
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(string, tag = "3")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "4")]
-    request_id: Vec<u8>,
-    #[prost(uint32, tag = "5")]
-    scheme: u32,
-    #[prost(uint32, tag = "6")]
-    purpose: u32,
-    #[prost(uint32, tag = "7")]
-    t: u32,
-    #[prost(uint32, tag = "8")]
-    n: u32,
-    #[prost(uint32, tag = "9")]
-    epoch: u32,
-    #[prost(string, repeated, tag = "10")]
-    participants: Vec<String>,
-    #[prost(bytes = "vec", tag = "11")]
-    public_key: Vec<u8>,
-    #[prost(bytes = "vec", repeated, tag = "12")]
-    public_shares: Vec<Vec<u8>>,
-    #[prost(bytes = "vec", tag = "13")]
-    chain_code: Vec<u8>,
-    #[prost(bytes = "vec", tag = "14")]
-    transcript: Vec<u8>,
-}
-
 impl KeyRecord {
     /// The canonical bytes, which all nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        KeyRecordBody {
             cluster: self.cluster.as_str().into(),
             name: self.name.as_str().into(),
             tenant: self.tenant.as_str().into(),
@@ -127,11 +97,11 @@ impl KeyRecord {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let b: KeyRecordBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         Self::from_body(b).ok_or(BadSignedMessage::Malformed)
     }
 
-    fn from_body(b: Body) -> Option<Self> {
+    fn from_body(b: KeyRecordBody) -> Option<Self> {
         let threshold = Threshold::new(b.t, b.n).ok()?;
         let n = usize::from(threshold.n());
         let participants = b.participants.iter().map(|p| NodeName::parse(p).ok()).collect::<Option<Vec<NodeName>>>()?;
@@ -205,14 +175,6 @@ impl KeyRecord {
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
         SignedMessage::sign(KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
-}
-
-/// The signatures of all n nodes on one record. They prove the record to any other node (S-3.24).
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct KeyCertificate {
-    /// One signed record per participant.
-    #[prost(message, repeated, tag = "1")]
-    pub signed_records: Vec<SignedMessage>,
 }
 
 impl KeyCertificate {

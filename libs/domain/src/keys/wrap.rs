@@ -10,8 +10,8 @@ pub use context::{BadContext, CONTEXT_KEY_MAX_BYTES, CONTEXT_PAIRS_MAX, CONTEXT_
 use crate::base::digest::{Digest, TaggedHash};
 use crate::keys::kek::KekNumber;
 use crate::request::intent::{Action, BadIntent, decode_canonical};
-use context::Pair;
 use prost::Message as _;
+use tally_formats::WrapSpecBody;
 
 /// Allowed lengths of a data key that the HSM generates: from AES-128 to a key for HMAC-SHA-512 or AES-256-XTS.
 pub const DATA_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=64;
@@ -118,23 +118,6 @@ pub fn commitment(salt: &[u8; SALT_BYTES], plaintext: &[u8]) -> Digest {
     TaggedHash::new("tally/v1/wrap-plaintext").field(salt).field(plaintext).finish()
 }
 
-/// [`WrapSpec`] as protobuf; field numbers are those of `WrapSpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(message, repeated, tag = "1")]
-    context: Vec<Pair>,
-    #[prost(uint32, tag = "2")]
-    call: u32,
-    #[prost(uint32, tag = "3")]
-    version: u32,
-    #[prost(uint32, tag = "4")]
-    bytes: u32,
-    #[prost(bool, tag = "5")]
-    plaintext: bool,
-    #[prost(bytes = "vec", tag = "6")]
-    digest: Vec<u8>,
-}
-
 impl WrapSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -149,7 +132,7 @@ impl WrapSpec {
             WrapCall::Unwrap { blob } => (0, 0, false, blob.0.to_vec()),
         };
         let call = self.call.kind().action().number();
-        Body { context: self.context.to_pairs(), call, version, bytes, plaintext, digest }.encode_to_vec()
+        WrapSpecBody { context: self.context.to_pairs(), call, version, bytes, plaintext, digest }.encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -157,13 +140,13 @@ impl WrapSpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
+        let body: WrapSpecBody = decode_canonical(bytes)?;
         let spec = Self::from_body(&body)?;
         // Fields that the call does not use must be empty.
         if spec.to_bytes() == bytes { Ok(spec) } else { Err(BadIntent::NotCanonical) }
     }
 
-    fn from_body(b: &Body) -> Result<Self, BadIntent> {
+    fn from_body(b: &WrapSpecBody) -> Result<Self, BadIntent> {
         let field = |field| BadIntent::Field { field };
         let version = (b.version != 0).then_some(KekNumber(b.version));
         let digest = || Digest::from_slice(&b.digest).ok_or(field("digest"));

@@ -8,6 +8,7 @@ use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::request::intent::decode_canonical;
 use crate::request::passkey::{ApproverKey, SignatureWeight};
 use prost::Message as _;
+use tally_formats::ApprovalBody;
 
 /// DSSE payload type of an approval.
 pub const APPROVAL_TYPE: &str = "application/vnd.tally.approval.v1+protobuf";
@@ -58,30 +59,6 @@ pub enum BadApproval {
     Signature,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "3")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    intent_digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    summary_digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "6")]
-    bundle: Vec<u8>,
-    #[prost(uint32, tag = "7")]
-    verdict: u32,
-    #[prost(string, tag = "8")]
-    approver: String,
-    #[prost(uint64, tag = "9")]
-    expires_at_ms: u64,
-    #[prost(string, tag = "10")]
-    reason: String,
-}
-
 impl Approval {
     /// The canonical bytes that an approver signs.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -91,7 +68,7 @@ impl Approval {
     /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See
     /// [`Approval::is_valid_reason`].
     pub fn to_bytes_with_reason(&self, reason: &str) -> Vec<u8> {
-        Body {
+        ApprovalBody {
             cluster: self.cluster.as_str().into(),
             tenant: self.tenant.as_str().into(),
             request_id: self.request_id.0.to_vec(),
@@ -113,7 +90,7 @@ impl Approval {
 
     /// Returns the reason in an already validated rejection, or an empty string if it has none.
     pub fn reason(envelope: &Envelope) -> String {
-        Body::decode(envelope.payload.as_slice()).map(|body| body.reason).unwrap_or_default()
+        ApprovalBody::decode(envelope.payload.as_slice()).map(|body| body.reason).unwrap_or_default()
     }
 
     /// Signs the approval.
@@ -164,11 +141,11 @@ impl Approval {
     }
 
     fn read(payload: &[u8]) -> Result<Self, BadApproval> {
-        let body: Body = decode_canonical(payload).map_err(|_| BadApproval::NotCanonical)?;
+        let body: ApprovalBody = decode_canonical(payload).map_err(|_| BadApproval::NotCanonical)?;
         Self::from_body(&body).ok_or(BadApproval::NotCanonical)
     }
 
-    fn from_body(b: &Body) -> Option<Self> {
+    fn from_body(b: &ApprovalBody) -> Option<Self> {
         let reason_allowed = b.reason.is_empty() || b.verdict == Verdict::Reject.number();
         (reason_allowed && Self::is_valid_reason(&b.reason)).then_some(())?;
         Some(Self {

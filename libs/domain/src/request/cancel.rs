@@ -6,6 +6,7 @@ use crate::base::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
 use crate::request::intent::{Action, decode_canonical};
 use prost::Message as _;
+use tally_formats::CancellationBody;
 
 /// DSSE payload type of a cancellation.
 pub const CANCELLATION_TYPE: &str = "application/vnd.tally.cancellation.v1+protobuf";
@@ -40,28 +41,10 @@ pub enum BadCancellation {
     Signature,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    tenant: String,
-    #[prost(string, tag = "3")]
-    client: String,
-    #[prost(bytes = "vec", tag = "4")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    intent_digest: Vec<u8>,
-    #[prost(string, tag = "6")]
-    key: String,
-    #[prost(uint32, tag = "7")]
-    action: u32,
-}
-
 impl Cancellation {
     /// The canonical bytes that the client signs.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        CancellationBody {
             cluster: self.cluster.as_str().into(),
             tenant: self.tenant.as_str().into(),
             client: self.client.as_str().into(),
@@ -104,11 +87,11 @@ impl Cancellation {
     }
 
     fn read(payload: &[u8]) -> Result<Self, BadCancellation> {
-        let body: Body = decode_canonical(payload).map_err(|_| BadCancellation::NotCanonical)?;
+        let body: CancellationBody = decode_canonical(payload).map_err(|_| BadCancellation::NotCanonical)?;
         Self::from_body(&body).ok_or(BadCancellation::NotCanonical)
     }
 
-    fn from_body(b: &Body) -> Option<Self> {
+    fn from_body(b: &CancellationBody) -> Option<Self> {
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             tenant: Tenant::parse(&b.tenant).ok()?,

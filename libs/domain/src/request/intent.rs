@@ -22,6 +22,7 @@ use crate::crypto::dsse::{self, BadSignature, Envelope, VerifyingKey};
 use crate::request::detached::{ContentId, ContentRef};
 use crate::request::source;
 use prost::Message as _;
+use tally_formats::{IntentBody, KeySpecBody};
 
 /// DSSE payload type of an intent.
 pub const PAYLOAD_TYPE: &str = "application/vnd.tally.intent.v1+protobuf";
@@ -110,71 +111,15 @@ impl From<BadSignature> for BadIntent {
     }
 }
 
-/// The body as protobuf; field numbers are those of `IntentBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(bytes = "vec", tag = "1")]
-    request_id: Vec<u8>,
-    #[prost(string, tag = "2")]
-    tenant: String,
-    #[prost(string, tag = "3")]
-    client: String,
-    #[prost(uint32, tag = "4")]
-    action: u32,
-    #[prost(string, tag = "5")]
-    key: String,
-    #[prost(uint32, repeated, tag = "6")]
-    path: Vec<u32>,
-    #[prost(uint32, tag = "7")]
-    kind: u32,
-    #[prost(string, tag = "8")]
-    chain: String,
-    #[prost(bytes = "vec", tag = "9")]
-    content: Vec<u8>,
-    #[prost(uint32, tag = "10")]
-    purpose: u32,
-    #[prost(uint64, tag = "11")]
-    not_before_ms: u64,
-    #[prost(uint64, tag = "12")]
-    expires_at_ms: u64,
-    #[prost(uint64, tag = "13")]
-    min_bundle_version: u64,
-    #[prost(string, tag = "14")]
-    note: String,
-    #[prost(string, tag = "15")]
-    cluster: String,
-    #[prost(bytes = "vec", tag = "16")]
-    content_sha256: Vec<u8>,
-    #[prost(uint64, tag = "17")]
-    content_size: u64,
-    #[prost(message, repeated, tag = "18")]
-    attestations: Vec<Envelope>,
-}
-
-impl Body {
-    fn detached(&self) -> Result<Option<ContentRef>, BadIntent> {
-        if self.content_sha256.is_empty() && self.content_size == 0 {
-            return Ok(None);
-        }
-        let kind = ContentKind::from_number(self.kind).and_then(ContentKind::payload);
-        let detachable = self.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
-        let sha256 = Digest::from_slice(&self.content_sha256).filter(|_| detachable && self.content.is_empty());
-        let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
-        ContentRef::new(sha256, self.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
+fn detached(body: &IntentBody) -> Result<Option<ContentRef>, BadIntent> {
+    if body.content_sha256.is_empty() && body.content_size == 0 {
+        return Ok(None);
     }
-}
-
-/// [`KeySpec`] as protobuf; field numbers are those of `KeySpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct SpecBody {
-    #[prost(uint32, tag = "1")]
-    scheme: u32,
-    #[prost(uint32, tag = "2")]
-    t: u32,
-    #[prost(uint32, tag = "3")]
-    n: u32,
-    #[prost(uint32, tag = "4")]
-    purpose: u32,
+    let kind = ContentKind::from_number(body.kind).and_then(ContentKind::payload);
+    let detachable = body.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
+    let sha256 = Digest::from_slice(&body.content_sha256).filter(|_| detachable && body.content.is_empty());
+    let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
+    ContentRef::new(sha256, body.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
 }
 
 /// Decodes a message and refuses it unless encoding it again gives the same bytes.
@@ -207,7 +152,7 @@ impl Intent {
         if envelope.encoded_len() > ENVELOPE_MAX_BYTES {
             return Err(BadIntent::Oversized);
         }
-        let body: Body = decode_canonical(&envelope.payload)?;
+        let body: IntentBody = decode_canonical(&envelope.payload)?;
         ClientId::parse(&body.client).map_err(|_| BadIntent::Field { field: "client" })
     }
 
@@ -230,8 +175,8 @@ impl Intent {
         Digest::of(&dsse::pae(PAYLOAD_TYPE, &self.body(Vec::new()).encode_to_vec()))
     }
 
-    fn body(&self, attestations: Vec<Envelope>) -> Body {
-        Body {
+    fn body(&self, attestations: Vec<Envelope>) -> IntentBody {
+        IntentBody {
             request_id: self.request_id.0.to_vec(),
             tenant: self.tenant.as_str().into(),
             client: self.client.as_str().into(),
@@ -274,7 +219,7 @@ impl Intent {
         }
     }
 
-    fn from_body(b: Body) -> Result<Self, BadIntent> {
+    fn from_body(b: IntentBody) -> Result<Self, BadIntent> {
         let field = |field| move || BadIntent::Field { field };
         if b.note.len() > NOTE_MAX_BYTES || b.note.chars().any(char::is_control) {
             return Err(BadIntent::Field { field: "note" });
@@ -284,7 +229,7 @@ impl Intent {
             return Err(BadIntent::Field { field: "statements" });
         }
         Ok(Self {
-            detached: b.detached()?,
+            detached: detached(&b)?,
             request_id: RequestId::from_slice(&b.request_id).ok_or_else(field("request_id"))?,
             tenant: Tenant::parse(&b.tenant).map_err(|_| BadIntent::Field { field: "tenant" })?,
             client: ClientId::parse(&b.client).map_err(|_| BadIntent::Field { field: "client" })?,
@@ -308,7 +253,7 @@ impl Intent {
 impl KeySpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        SpecBody {
+        KeySpecBody {
             scheme: self.scheme.number(),
             t: u32::from(self.threshold.t()),
             n: u32::from(self.threshold.n()),
@@ -322,7 +267,7 @@ impl KeySpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let b: SpecBody = decode_canonical(bytes)?;
+        let b: KeySpecBody = decode_canonical(bytes)?;
         let scheme = Scheme::from_number(b.scheme).ok_or(BadIntent::Field { field: "scheme" })?;
         Ok(Self {
             scheme,

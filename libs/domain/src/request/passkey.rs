@@ -13,6 +13,7 @@ pub use mnemonic::mnemonic;
 use crate::base::digest::{Digest, TaggedHash};
 use crate::base::ids::NodeName;
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
+pub use crate::records::{Assertion, PasskeySignature};
 use crate::request::approval::APPROVAL_TYPE;
 use crate::request::intent::decode_canonical;
 use base64::Engine as _;
@@ -69,31 +70,6 @@ pub struct Passkey {
     pub synced: bool,
     /// The relying party that it belongs to.
     pub party: Arc<RelyingParty>,
-}
-
-/// A WebAuthn assertion: the authenticator's response to one user gesture.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Assertion {
-    /// The WebAuthn `authenticatorData`.
-    #[prost(bytes = "vec", tag = "1")]
-    pub authenticator_data: Vec<u8>,
-    /// The browser's `clientDataJSON`.
-    #[prost(bytes = "vec", tag = "2")]
-    pub client_data: Vec<u8>,
-    /// The signature over both. ES256 is encoded as r and s, with low s.
-    #[prost(bytes = "vec", tag = "3")]
-    pub signature: Vec<u8>,
-}
-
-/// The content of an envelope's `signature` field for a passkey, encoded canonically.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct PasskeySignature {
-    /// One assertion per console.
-    #[prost(message, repeated, tag = "1")]
-    pub assertions: Vec<Assertion>,
-    /// For a batch approval, the digests of all approvals in ascending order.
-    #[prost(bytes = "vec", repeated, tag = "2")]
-    pub batch: Vec<Vec<u8>>,
 }
 
 /// Why a passkey's signature is rejected.

@@ -4,6 +4,7 @@ use crate::base::digest::{Digest, TaggedHash};
 use crate::base::path::DerivationPath;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
+use tally_formats::{RawDigestBody, RawDigestList};
 
 /// Maximum number of signatures in one request. Threshold ECDSA sends about 75 KB per signature to each other signer,
 /// and all signatures must complete within one call.
@@ -30,23 +31,6 @@ pub struct RawDigest {
     pub merkle_root: Option<Digest>,
 }
 
-/// Field numbers are those of `RawDigestList` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct ListBody {
-    #[prost(message, repeated, tag = "1")]
-    digests: Vec<EntryBody>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct EntryBody {
-    #[prost(bytes = "vec", tag = "1")]
-    digest: Vec<u8>,
-    #[prost(uint32, repeated, tag = "2")]
-    path: Vec<u32>,
-    #[prost(bytes = "vec", tag = "3")]
-    merkle_root: Vec<u8>,
-}
-
 impl RawDigest {
     /// The content of a request for this digest alone: the digest, then the Merkle root if there is one.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -55,12 +39,12 @@ impl RawDigest {
 
     /// The content of a request for all of `list`.
     pub fn encode_list(list: &[Self]) -> Vec<u8> {
-        let entry = |raw: &Self| EntryBody {
+        let entry = |raw: &Self| RawDigestBody {
             digest: raw.digest.0.to_vec(),
             path: raw.path.steps().to_vec(),
             merkle_root: raw.merkle_root.iter().flat_map(|root| root.0).collect(),
         };
-        ListBody { digests: list.iter().map(entry).collect() }.encode_to_vec()
+        RawDigestList { digests: list.iter().map(entry).collect() }.encode_to_vec()
     }
 
     /// Reads the content of such a request.
@@ -69,7 +53,7 @@ impl RawDigest {
     /// [`BadIntent`].
     pub fn decode_list(content: &[u8]) -> Result<Vec<Self>, BadIntent> {
         let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(BadIntent::Field { field });
-        let entry = |body: EntryBody| {
+        let entry = |body: RawDigestBody| {
             Ok(Self {
                 digest: digest(&body.digest, "digest")?,
                 path: DerivationPath::new(body.path).map_err(|_| BadIntent::Field { field: "path" })?,
@@ -79,6 +63,6 @@ impl RawDigest {
                 },
             })
         };
-        decode_canonical::<ListBody>(content)?.digests.into_iter().map(entry).collect()
+        decode_canonical::<RawDigestList>(content)?.digests.into_iter().map(entry).collect()
     }
 }

@@ -5,6 +5,7 @@
 use crate::base::path::DerivationPath;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
+use tally_formats::{SolanaSignerBody, SolanaTransactionBody};
 
 /// Maximum number of hints of each kind. A 1,232-byte transaction names fewer accounts of any one kind.
 pub const HINTS_MAX: usize = 32;
@@ -23,31 +24,12 @@ pub struct SolanaTransaction {
     pub mints: Vec<String>,
 }
 
-/// Field numbers are those of `SolanaTransaction` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(bytes = "vec", tag = "1")]
-    transaction: Vec<u8>,
-    #[prost(message, repeated, tag = "2")]
-    signers: Vec<SignerBody>,
-    #[prost(string, repeated, tag = "3")]
-    payees: Vec<String>,
-    #[prost(string, repeated, tag = "4")]
-    mints: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct SignerBody {
-    #[prost(uint32, repeated, tag = "1")]
-    path: Vec<u32>,
-}
-
 impl SolanaTransaction {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { transaction, signers, payees, mints } = self.clone();
-        let signers = signers.iter().map(|path| SignerBody { path: path.steps().to_vec() }).collect();
-        Body { transaction, signers, payees, mints }.encode_to_vec()
+        let signers = signers.iter().map(|path| SolanaSignerBody { path: path.steps().to_vec() }).collect();
+        SolanaTransactionBody { transaction, signers, payees, mints }.encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -55,7 +37,7 @@ impl SolanaTransaction {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(content: &[u8]) -> Result<Self, BadIntent> {
-        let Body { transaction, signers, payees, mints } = decode_canonical(content)?;
+        let SolanaTransactionBody { transaction, signers, payees, mints } = decode_canonical(content)?;
         let counts = [("signers", signers.len()), ("payees", payees.len()), ("mints", mints.len())];
         if let Some((field, _)) = counts.into_iter().find(|(_, count)| *count > HINTS_MAX) {
             return Err(BadIntent::Field { field });

@@ -9,6 +9,7 @@ use crate::base::time::UnixMillis;
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey};
 use crate::request::intent::{Intent, decode_canonical};
 use prost::Message as _;
+use tally_formats::{AttestationBody, AttestationRequest};
 
 /// Deprecated name of [`Attestation`].
 pub use self::Attestation as SourceStatement;
@@ -43,36 +44,10 @@ pub struct Attestation {
     pub expires_at: UnixMillis,
 }
 
-/// Field numbers are those of `SourceStatementBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    source: String,
-    #[prost(bytes = "vec", tag = "2")]
-    subject: Vec<u8>,
-    #[prost(string, tag = "3")]
-    model: String,
-    #[prost(uint32, optional, tag = "4")]
-    score: Option<u32>,
-    #[prost(string, tag = "5")]
-    verdict: String,
-    #[prost(uint64, tag = "6")]
-    expires_at_ms: u64,
-}
-
-/// A client's request to a risk provider. Field numbers are those of `SourceRequest` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct RequestBody {
-    #[prost(bytes = "vec", tag = "1")]
-    intent: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    content: Vec<u8>,
-}
-
 impl Attestation {
     /// Signs the attestation with a key of the risk provider.
     pub fn sign(&self, key: &SigningKey) -> Envelope {
-        let body = Body {
+        let body = AttestationBody {
             source: self.source.to_string(),
             subject: self.subject.0.to_vec(),
             model: self.model.to_string(),
@@ -91,7 +66,7 @@ impl Attestation {
         if envelope.payload_type != ATTESTATION_TYPE || signature.signature.len() != SIGNATURE_BYTES || !names_a_key {
             return None;
         }
-        let body: Body = decode_canonical(&envelope.payload).ok()?;
+        let body: AttestationBody = decode_canonical(&envelope.payload).ok()?;
         let verdict = Some(body.verdict).filter(|name| !name.is_empty());
         Some(Self {
             source: RiskProviderName::parse(&body.source).ok()?,
@@ -121,12 +96,12 @@ pub fn are_well_formed(attestations: &[Envelope]) -> bool {
 /// any detached content.
 pub fn request_for(intent: &Intent) -> Vec<u8> {
     let content = if intent.detached.is_some() { intent.content.clone() } else { Vec::new() };
-    RequestBody { intent: intent.to_bytes(), content }.encode_to_vec()
+    AttestationRequest { intent: intent.to_bytes(), content }.encode_to_vec()
 }
 
 /// Decodes a request to a risk provider. Detached content is checked against the intent and attached to it.
 pub fn read_request(bytes: &[u8]) -> Option<Intent> {
-    let RequestBody { intent: payload, content } = RequestBody::decode(bytes).ok()?;
+    let AttestationRequest { intent: payload, content } = AttestationRequest::decode(bytes).ok()?;
     let intent = Intent::read_unverified(&Envelope { payload, ..Envelope::default() }).ok()?;
     if intent.detached.is_some() { intent.attach(content).ok() } else { Some(intent) }
 }

@@ -8,6 +8,7 @@ use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
+use tally_formats::OutcomeBody;
 
 /// DSSE payload type of an outcome.
 pub const OUTCOME_TYPE: &str = "application/vnd.tally.outcome.v1+protobuf";
@@ -66,26 +67,6 @@ pub struct Outcome {
     pub at: UnixMillis,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    tenant: String,
-    #[prost(string, tag = "3")]
-    client: String,
-    #[prost(bytes = "vec", tag = "4")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    intent_digest: Vec<u8>,
-    #[prost(uint32, tag = "6")]
-    progress: u32,
-    #[prost(string, tag = "7")]
-    transaction: String,
-    #[prost(uint64, tag = "8")]
-    at_ms: u64,
-}
-
 impl Outcome {
     /// Whether a text can name a transaction: up to 128 letters, digits and `._:/-`. It may be empty.
     pub fn is_transaction(text: &str) -> bool {
@@ -94,7 +75,7 @@ impl Outcome {
 
     /// The canonical bytes that the client signs.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        OutcomeBody {
             cluster: self.cluster.as_str().into(),
             tenant: self.tenant.as_str().into(),
             client: self.client.as_str().into(),
@@ -114,7 +95,7 @@ impl Outcome {
 
     /// Decodes an outcome without verifying its signature. Returns `None` unless the bytes are canonical and valid.
     pub fn read_checked(envelope: &Envelope) -> Option<Self> {
-        let body: Body = decode_canonical(&envelope.payload).ok()?;
+        let body: OutcomeBody = decode_canonical(&envelope.payload).ok()?;
         Some(Self {
             cluster: ClusterId::parse(&body.cluster).ok()?,
             tenant: Tenant::parse(&body.tenant).ok()?,

@@ -12,9 +12,11 @@ use crate::cluster::quorum::Quorum;
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::limits::reservation::{Claimant, Reservations};
+pub use crate::records::QuorumCertificate;
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::{AbandonBody, SigningVoteBody};
 
 /// Deprecated name of [`QuorumCertificate`].
 pub use self::QuorumCertificate as Certificate;
@@ -59,41 +61,10 @@ pub struct VoteBody {
     pub exclusion_key: Option<Digest>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent_digest: Vec<u8>,
-    #[prost(uint32, tag = "4")]
-    attempt: u32,
-    #[prost(string, repeated, tag = "5")]
-    signers: Vec<String>,
-    #[prost(bytes = "vec", tag = "6")]
-    digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "7")]
-    nonce_binding: Vec<u8>,
-    #[prost(bytes = "vec", tag = "8")]
-    session: Vec<u8>,
-    #[prost(bytes = "vec", tag = "9")]
-    bundle: Vec<u8>,
-    #[prost(string, tag = "10")]
-    rule: String,
-    /// Encoded reservations; empty when no limit applies.
-    #[prost(bytes = "vec", tag = "11")]
-    reservations: Vec<u8>,
-    #[prost(bytes = "vec", repeated, tag = "12")]
-    approvals: Vec<Vec<u8>>,
-    #[prost(bytes = "vec", tag = "13")]
-    exclusion_key: Vec<u8>,
-}
-
 impl VoteBody {
     /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        SigningVoteBody {
             tenant: self.tenant.as_str().into(),
             request_id: self.request_id.0.to_vec(),
             intent_digest: self.intent_digest.0.to_vec(),
@@ -116,7 +87,7 @@ impl VoteBody {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let b: SigningVoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         let digest = |d: &[u8]| Digest::from_slice(d).ok_or(BadSignedMessage::Malformed);
         let exclusion_key = Some(b.exclusion_key.as_slice())
             .filter(|exclusion_key| !exclusion_key.is_empty())
@@ -157,15 +128,6 @@ impl VoteBody {
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
         SignedMessage::sign(VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
-}
-
-/// A quorum certificate: the votes for one body. A node releases its partial signature only with such a certificate.
-/// The votes of S come first. If a limit applies, those of other voters follow.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct QuorumCertificate {
-    /// One vote of each voter.
-    #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<SignedMessage>,
 }
 
 /// Why a certificate is refused.
@@ -275,16 +237,6 @@ pub struct Abandonment {
     pub request_id: RequestId,
     /// The attempt that will never complete.
     pub attempt: Attempt,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct AbandonBody {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(uint32, tag = "3")]
-    attempt: u32,
 }
 
 impl Abandonment {

@@ -2,25 +2,8 @@
 
 use super::{digest, node, request_id, tenant};
 use crate::event::{ApprovalPending, BadLogEntry};
+use crate::schema::ApprovalPendingBody;
 use tally_domain::UnixMillis;
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct ApprovalPendingBody {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent_digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    bundle: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    summary_digest: Vec<u8>,
-    #[prost(string, tag = "6")]
-    owner: String,
-    #[prost(uint64, tag = "7")]
-    expires_at_ms: u64,
-}
 
 impl From<&ApprovalPending> for ApprovalPendingBody {
     fn from(w: &ApprovalPending) -> Self {

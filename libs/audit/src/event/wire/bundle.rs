@@ -2,58 +2,8 @@
 
 use super::fields::{digest, node};
 use crate::event::{BadLogEntry, BundleEvent};
-use tally_domain::activation::BundleCertificate;
-use tally_domain::boot::SignedMessage;
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct BundleBody {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
-    kind: Option<Kind>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum Kind {
-    #[prost(bytes = "vec", tag = "1")]
-    Pinned(Vec<u8>),
-    #[prost(message, tag = "2")]
-    Seen(Seen),
-    #[prost(message, tag = "3")]
-    Voted(SignedMessage),
-    #[prost(message, tag = "4")]
-    Vetoed(SignedMessage),
-    #[prost(message, tag = "5")]
-    Activated(Activated),
-    #[prost(bytes = "vec", tag = "6")]
-    Forked(Vec<u8>),
-    #[prost(message, tag = "7")]
-    MachineLeft(MachineLeft),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct MachineLeft {
-    #[prost(string, tag = "1")]
-    node: String,
-    #[prost(uint64, tag = "2")]
-    size: u64,
-    #[prost(bytes = "vec", tag = "3")]
-    root: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Seen {
-    #[prost(bytes = "vec", tag = "1")]
-    envelope: Vec<u8>,
-    #[prost(bool, tag = "2")]
-    restrictive: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Activated {
-    #[prost(message, optional, tag = "1")]
-    certificate: Option<BundleCertificate>,
-    #[prost(bytes = "vec", tag = "2")]
-    envelope: Vec<u8>,
-}
+use crate::schema::bundle_body::Kind;
+use crate::schema::{Activated, BundleBody, MachineLeft, Seen};
 
 impl From<&BundleEvent> for BundleBody {
     fn from(event: &BundleEvent) -> Self {

@@ -3,42 +3,9 @@
 
 use super::fields::{digest, key, request_id, tenant};
 use crate::event::{BadLogEntry, EventBody, LoggedSignature};
+use crate::schema::{CompletedBody, SignatureBody};
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, Digest, KeyName, RequestId, Tenant};
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CompletedBody {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent_digest: Vec<u8>,
-    #[prost(string, tag = "4")]
-    key: String,
-    #[prost(uint32, repeated, tag = "5")]
-    path: Vec<u32>,
-    #[prost(bytes = "vec", tag = "6")]
-    signature: Vec<u8>,
-    #[prost(bytes = "vec", tag = "7")]
-    public_key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "8")]
-    to_sign: Vec<u8>,
-    #[prost(message, repeated, tag = "9")]
-    additional: Vec<SignatureBody>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct SignatureBody {
-    #[prost(uint32, repeated, tag = "1")]
-    path: Vec<u32>,
-    #[prost(bytes = "vec", tag = "2")]
-    signature: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    public_key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    to_sign: Vec<u8>,
-}
 
 impl CompletedBody {
     pub(super) fn new(

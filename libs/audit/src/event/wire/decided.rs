@@ -1,48 +1,9 @@
 //! The protobuf form of a decision.
 
 use super::digest;
-use super::verdict::Verdict_;
 use crate::event::{BadLogEntry, BucketSnapshot};
+use crate::schema::BucketSnapshotBody;
 use tally_domain::{BucketId, LimitId, UnixMillis};
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct DecidedBody {
-    #[prost(string, tag = "1")]
-    pub(super) tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub(super) request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    pub(super) intent_digest: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    pub(super) bundle: Vec<u8>,
-    #[prost(string, tag = "5")]
-    pub(super) summary: String,
-    #[prost(oneof = "Verdict_", tags = "6, 7")]
-    pub(super) verdict: Option<Verdict_>,
-    /// Only where a limit applies.
-    #[prost(message, repeated, tag = "8")]
-    pub(super) limits: Vec<BucketSnapshotBody>,
-}
-
-/// The usage of a limit bucket. Amounts are 16 bytes, big-endian.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct BucketSnapshotBody {
-    #[prost(string, tag = "1")]
-    limit: String,
-    #[prost(bytes = "vec", tag = "2")]
-    bucket: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    max: Vec<u8>,
-    #[prost(uint64, tag = "4")]
-    window_ms: u64,
-    #[prost(bytes = "vec", tag = "5")]
-    amount: Vec<u8>,
-    #[prost(bytes = "vec", tag = "6")]
-    used: Vec<u8>,
-    /// Set only if the remaining budget was insufficient.
-    #[prost(uint64, optional, tag = "7")]
-    available_at_ms: Option<u64>,
-}
 
 impl From<&BucketSnapshot> for BucketSnapshotBody {
     fn from(l: &BucketSnapshot) -> Self {

@@ -2,76 +2,10 @@
 
 use super::{BadLogEntry, digest, key, request_id, tenant};
 use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
+use crate::schema::{CausingRequestBody, HsmKeyRestoredBody, KekChangedBody, KekCreatedBody, WrappedBody};
 use tally_domain::backup_image::VersionImage;
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{Action, KekEvent, KekNumber, KekVersion, UnixMillis, WrapKind};
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CausingRequestBody {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent_digest: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct KekCreatedBody {
-    #[prost(message, optional, tag = "1")]
-    cause: Option<CausingRequestBody>,
-    #[prost(string, tag = "2")]
-    kek: String,
-    #[prost(uint32, tag = "3")]
-    number: u32,
-    #[prost(bytes = "vec", tag = "4")]
-    id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    check_value: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct KekChangedBody {
-    #[prost(message, optional, tag = "1")]
-    cause: Option<CausingRequestBody>,
-    #[prost(string, tag = "2")]
-    kek: String,
-    #[prost(uint32, tag = "3")]
-    number: u32,
-    #[prost(string, tag = "4")]
-    event: String,
-    /// Only where a destruction was scheduled.
-    #[prost(uint64, optional, tag = "5")]
-    destroy_at_ms: Option<u64>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WrappedBody {
-    #[prost(message, optional, tag = "1")]
-    cause: Option<CausingRequestBody>,
-    /// The intent's action.
-    #[prost(uint32, tag = "2")]
-    call: u32,
-    #[prost(string, tag = "3")]
-    kek: String,
-    #[prost(uint32, tag = "4")]
-    number: u32,
-    #[prost(uint32, optional, tag = "5")]
-    from: Option<u32>,
-    #[prost(bytes = "vec", tag = "6")]
-    blob: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct HsmKeyRestoredBody {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(bytes = "vec", tag = "2")]
-    file: Vec<u8>,
-    /// Without counts of wraps.
-    #[prost(message, repeated, tag = "3")]
-    versions: Vec<VersionImage>,
-}
 
 impl From<&HsmKeyRestored> for HsmKeyRestoredBody {
     fn from(r: &HsmKeyRestored) -> Self {

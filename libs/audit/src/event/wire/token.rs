@@ -1,43 +1,10 @@
 //! The protobuf form of audit log entries about token domains.
 
-use super::kek::CausingRequestBody;
 use super::{BadLogEntry, digest, key};
 use crate::event::{DomainChanged, TokensUsed};
+use crate::schema::{DomainChangedBody, TokensUsedBody};
 use tally_domain::intent::Action;
 use tally_domain::token::CardToken;
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct DomainChangedBody {
-    #[prost(message, optional, tag = "1")]
-    cause: Option<CausingRequestBody>,
-    #[prost(string, tag = "2")]
-    domain: String,
-    #[prost(string, tag = "3")]
-    description: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct TokensUsedBody {
-    #[prost(message, optional, tag = "1")]
-    cause: Option<CausingRequestBody>,
-    /// The intent's action.
-    #[prost(uint32, tag = "2")]
-    action: u32,
-    #[prost(string, tag = "3")]
-    domain: String,
-    #[prost(string, tag = "4")]
-    purpose: String,
-    #[prost(string, tag = "5")]
-    form: String,
-    #[prost(string, repeated, tag = "6")]
-    tokens: Vec<String>,
-    #[prost(uint32, tag = "7")]
-    rows: u32,
-    #[prost(uint32, tag = "8")]
-    refused: u32,
-    #[prost(bytes = "vec", optional, tag = "9")]
-    created_digest: Option<Vec<u8>>,
-}
 
 impl From<&DomainChanged> for DomainChangedBody {
     fn from(c: &DomainChanged) -> Self {

@@ -1,33 +1,10 @@
 //! The protobuf form of a verdict.
 
 use crate::event::Verdict;
+use crate::schema::decided_body::Decision;
+use crate::schema::{Permitted, Refused};
 
-/// [`Verdict`] as protobuf.
-#[derive(Clone, PartialEq, prost::Oneof)]
-pub(super) enum Verdict_ {
-    #[prost(message, tag = "6")]
-    Permitted(Permitted),
-    #[prost(message, tag = "7")]
-    Refused(Refused),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Permitted {
-    #[prost(string, tag = "1")]
-    rule: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Refused {
-    #[prost(string, tag = "1")]
-    reason: String,
-    #[prost(string, tag = "2")]
-    rule: String,
-    #[prost(string, tag = "3")]
-    condition: String,
-}
-
-impl From<&Verdict> for Verdict_ {
+impl From<&Verdict> for Decision {
     fn from(v: &Verdict) -> Self {
         match v {
             Verdict::Permitted { rule } => Self::Permitted(Permitted { rule: rule.clone() }),
@@ -38,11 +15,11 @@ impl From<&Verdict> for Verdict_ {
     }
 }
 
-impl From<Verdict_> for Verdict {
-    fn from(v: Verdict_) -> Self {
+impl From<Decision> for Verdict {
+    fn from(v: Decision) -> Self {
         match v {
-            Verdict_::Permitted(p) => Self::Permitted { rule: p.rule },
-            Verdict_::Refused(r) => Self::Refused { reason: r.reason, rule: r.rule, condition: r.condition },
+            Decision::Permitted(p) => Self::Permitted { rule: p.rule },
+            Decision::Refused(r) => Self::Refused { reason: r.reason, rule: r.rule, condition: r.condition },
         }
     }
 }

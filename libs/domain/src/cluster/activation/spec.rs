@@ -4,6 +4,7 @@ use super::BundleName;
 use crate::base::ids::KeyName;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
+use tally_formats::VetoSpecBody;
 
 /// Placeholder key name for a veto, because every intent must name a key. The content determines the intent's meaning,
 /// so a real key may have this name too.
@@ -16,19 +17,10 @@ pub struct VetoSpec {
     pub bundle: BundleName,
 }
 
-/// [`VetoSpec`] as protobuf; field numbers are those of `VetoSpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint64, tag = "1")]
-    version: u64,
-    #[prost(bytes = "vec", tag = "2")]
-    digest: Vec<u8>,
-}
-
 impl VetoSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body { version: self.bundle.version, digest: self.bundle.digest.0.to_vec() }.encode_to_vec()
+        VetoSpecBody { version: self.bundle.version, digest: self.bundle.digest.0.to_vec() }.encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -36,7 +28,7 @@ impl VetoSpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
+        let body: VetoSpecBody = decode_canonical(bytes)?;
         let bundle = BundleName::from_parts(body.version, &body.digest).ok_or(BadIntent::Field { field: "digest" })?;
         Ok(Self { bundle })
     }

@@ -1,10 +1,11 @@
 //! A client's request to freeze, or to lift freezes: the content of an intent.
 
-use super::{FreezeName, NameBody, Scope, decode_names, encode_names};
+use super::{FreezeName, Scope, decode_names, encode_names};
 use crate::base::ids::KeyName;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::{FreezeNameBody, FreezeSpecBody};
 
 /// Placeholder key name for freezing or unfreezing the cluster, because every intent must name a key. The content
 /// determines the intent's meaning, so a real key may have this name too.
@@ -26,37 +27,24 @@ pub struct UnfreezeSpec {
     pub lifts: BTreeSet<FreezeName>,
 }
 
-/// Both as protobuf; field numbers are those of `FreezeSpecBody` and `UnfreezeSpecBody` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint32, tag = "1")]
-    scope: u32,
-    #[prost(string, tag = "2")]
-    key: String,
-    #[prost(message, repeated, tag = "3")]
-    lifts: Vec<NameBody>,
+fn to_body(scope: &Scope, lifts: Vec<FreezeNameBody>) -> FreezeSpecBody {
+    let number = match scope {
+        Scope::All => 1,
+        Scope::Key(_) => 2,
+    };
+    FreezeSpecBody { scope: number, key: scope.to_text(), lifts }
 }
 
-impl Body {
-    fn of(scope: &Scope, lifts: Vec<NameBody>) -> Self {
-        let number = match scope {
-            Scope::All => 1,
-            Scope::Key(_) => 2,
-        };
-        Self { scope: number, key: scope.to_text(), lifts }
-    }
-
-    fn scope(&self) -> Result<Scope, BadIntent> {
-        let scope = Scope::from_text(&self.key).ok_or(BadIntent::Field { field: "scope" })?;
-        let fits = matches!((self.scope, &scope), (1, Scope::All) | (2, Scope::Key(_)));
-        if fits { Ok(scope) } else { Err(BadIntent::Field { field: "scope" }) }
-    }
+fn read_scope(body: &FreezeSpecBody) -> Result<Scope, BadIntent> {
+    let scope = Scope::from_text(&body.key).ok_or(BadIntent::Field { field: "scope" })?;
+    let fits = matches!((body.scope, &scope), (1, Scope::All) | (2, Scope::Key(_)));
+    if fits { Ok(scope) } else { Err(BadIntent::Field { field: "scope" }) }
 }
 
 impl FreezeSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body::of(&self.scope, Vec::new()).encode_to_vec()
+        to_body(&self.scope, Vec::new()).encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -64,8 +52,8 @@ impl FreezeSpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
-        let scope = body.scope()?;
+        let body: FreezeSpecBody = decode_canonical(bytes)?;
+        let scope = read_scope(&body)?;
         if body.lifts.is_empty() { Ok(Self { scope }) } else { Err(BadIntent::Field { field: "lifts" }) }
     }
 }
@@ -73,7 +61,7 @@ impl FreezeSpec {
 impl UnfreezeSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body::of(&self.scope, encode_names(&self.lifts)).encode_to_vec()
+        to_body(&self.scope, encode_names(&self.lifts)).encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -81,9 +69,9 @@ impl UnfreezeSpec {
     /// # Errors
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
-        let body: Body = decode_canonical(bytes)?;
+        let body: FreezeSpecBody = decode_canonical(bytes)?;
         let lifts = decode_names(&body.lifts).ok_or(BadIntent::Field { field: "lifts" })?;
-        Ok(Self { scope: body.scope()?, lifts })
+        Ok(Self { scope: read_scope(&body)?, lifts })
     }
 }
 

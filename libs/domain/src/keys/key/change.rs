@@ -9,6 +9,7 @@ use crate::request::reason::{Reason, Refusal};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
+use tally_formats::ShareChangeBody;
 
 /// Deprecated name of [`ShareChangeParams`].
 pub use self::ShareChangeParams as ShareOrder;
@@ -81,16 +82,6 @@ pub struct ShareChangeParams {
     pub change: ShareChange,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(uint32, tag = "1")]
-    from: u32,
-    #[prost(uint32, tag = "2")]
-    t: u32,
-    #[prost(string, repeated, tag = "3")]
-    nodes: Vec<String>,
-}
-
 impl ShareChangeParams {
     /// The canonical bytes; names ascend.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -99,7 +90,7 @@ impl ShareChangeParams {
             ShareChange::Repair(nodes) => (0, Some(nodes)),
             ShareChange::Reshare { t, nodes } => (*t, Some(nodes)),
         };
-        Body { from: self.from.0, t, nodes: nodes.into_iter().flatten().map(ToString::to_string).collect() }
+        ShareChangeBody { from: self.from.0, t, nodes: nodes.into_iter().flatten().map(ToString::to_string).collect() }
             .encode_to_vec()
     }
 
@@ -109,7 +100,7 @@ impl ShareChangeParams {
     /// `MALFORMED`.
     pub fn from_bytes(action: Action, bytes: &[u8]) -> Result<Self, Refusal> {
         let read = || {
-            let Body { from, t, nodes } = decode_canonical(bytes).ok()?;
+            let ShareChangeBody { from, t, nodes } = decode_canonical(bytes).ok()?;
             let nodes: BTreeSet<_> = nodes.iter().map(|node| NodeName::parse(node).ok()).collect::<Option<_>>()?;
             let change = match action {
                 Action::RefreshKey => ShareChange::Refresh,

@@ -8,11 +8,13 @@ use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::keys::hsm_key::HsmKeySpec;
+pub use crate::records::RetirementCertificate;
 use crate::request::intent::decode_canonical;
 use crate::request::intent::{Action, KeySpec};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
+use tally_formats::RetirementBody;
 
 /// Deprecated name of [`RetirementState`].
 pub use self::RetirementState as EndState;
@@ -157,28 +159,10 @@ pub struct RetirementVote {
     pub intent: Digest,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(string, tag = "1")]
-    cluster: String,
-    #[prost(string, tag = "2")]
-    key: String,
-    #[prost(bytes = "vec", tag = "3")]
-    record: Vec<u8>,
-    #[prost(uint32, tag = "4")]
-    stage: u32,
-    #[prost(string, tag = "5")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "6")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "7")]
-    intent: Vec<u8>,
-}
-
 impl RetirementVote {
     /// The canonical bytes, which the nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body {
+        RetirementBody {
             cluster: self.cluster.as_str().into(),
             key: self.key.as_str().into(),
             record: self.record.0.to_vec(),
@@ -198,7 +182,7 @@ impl RetirementVote {
         decode_canonical(bytes).ok().and_then(Self::from_body).ok_or(BadSignedMessage::Malformed)
     }
 
-    fn from_body(b: Body) -> Option<Self> {
+    fn from_body(b: RetirementBody) -> Option<Self> {
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             key: KeyName::parse(&b.key).ok()?,
@@ -226,14 +210,6 @@ impl RetirementVote {
         let vote = Self::from_bytes(bytes)?;
         if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
-}
-
-/// A quorum certificate from a majority of nodes. It proves to any node that a key is retired, or is to be destroyed.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct RetirementCertificate {
-    /// One vote of each node.
-    #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<SignedMessage>,
 }
 
 impl RetirementCertificate {

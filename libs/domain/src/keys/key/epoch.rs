@@ -1,16 +1,18 @@
 //! The quorum certificate that switches a key to new shares. Every new holder signs the new key record. A quorum of all
 //! nodes votes for it, each applying the policy independently.
 
-use super::{KeyCertificate, KeyRecord};
+use super::KeyRecord;
 use crate::base::digest::Digest;
 use crate::base::ids::{NodeName, RequestId};
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::quorum::Quorum;
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
+pub use crate::records::EpochCertificate;
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
+use tally_formats::EpochVoteBody;
 
 /// DSSE payload type of a node's vote for a key's next epoch.
 pub const EPOCH_TYPE: &str = "application/vnd.tally.key-epoch.v1+protobuf";
@@ -26,21 +28,15 @@ pub struct EpochVote {
     pub intent: Digest,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Body {
-    #[prost(bytes = "vec", tag = "1")]
-    record: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent: Vec<u8>,
-}
-
 impl EpochVote {
     /// The canonical bytes, which the nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body { record: self.record.to_bytes(), request_id: self.request_id.0.to_vec(), intent: self.intent.0.to_vec() }
-            .encode_to_vec()
+        EpochVoteBody {
+            record: self.record.to_bytes(),
+            request_id: self.request_id.0.to_vec(),
+            intent: self.intent.0.to_vec(),
+        }
+        .encode_to_vec()
     }
 
     /// Reads canonical bytes.
@@ -48,7 +44,7 @@ impl EpochVote {
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
-        let body: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let body: EpochVoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         let ids = RequestId::from_slice(&body.request_id).zip(Digest::from_slice(&body.intent));
         let (request_id, intent) = ids.ok_or(BadSignedMessage::Malformed)?;
         Ok(Self { record: KeyRecord::from_bytes(&body.record)?, request_id, intent })
@@ -68,18 +64,6 @@ impl EpochVote {
         let vote = Self::from_bytes(bytes)?;
         if vote.record.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
-}
-
-/// Proves to any node that a key has new shares.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct EpochCertificate {
-    /// The new holders' signatures. Each holder has its share on disk, and retains it until a later epoch is certified.
-    #[prost(message, required, tag = "1")]
-    pub holders: KeyCertificate,
-    /// The quorum's votes. A node votes for one record per epoch and any two quorums share an honest node, so each
-    /// epoch has a single record.
-    #[prost(message, repeated, tag = "2")]
-    pub votes: Vec<SignedMessage>,
 }
 
 impl EpochCertificate {

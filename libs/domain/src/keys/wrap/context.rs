@@ -1,6 +1,7 @@
 //! The encryption context: key-value pairs that wrapped data is bound to, and that policy rules can read.
 
 use std::collections::BTreeMap;
+use tally_formats::ContextPair;
 
 /// Maximum number of pairs. It is enough to describe the data, and small because every pair is logged.
 pub const CONTEXT_PAIRS_MAX: usize = 16;
@@ -36,15 +37,6 @@ pub enum BadContext {
     Twice(String),
 }
 
-/// One pair as protobuf; field numbers are those of `ContextPair` in `proto/`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Pair {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(string, tag = "2")]
-    value: String,
-}
-
 impl EncryptionContext {
     /// Builds a context from pairs in any order.
     ///
@@ -75,12 +67,12 @@ impl EncryptionContext {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    pub(super) fn to_pairs(&self) -> Vec<Pair> {
-        self.pairs().map(|(key, value)| Pair { key: key.into(), value: value.into() }).collect()
+    pub(super) fn to_pairs(&self) -> Vec<ContextPair> {
+        self.pairs().map(|(key, value)| ContextPair { key: key.into(), value: value.into() }).collect()
     }
 
     /// Reads pairs, but only in their canonical order.
-    pub(super) fn from_ordered(pairs: &[Pair]) -> Option<Self> {
+    pub(super) fn from_ordered(pairs: &[ContextPair]) -> Option<Self> {
         let context = Self::from_pairs(pairs.iter().map(|p| (p.key.clone(), p.value.clone()))).ok()?;
         (context.to_pairs() == pairs).then_some(context)
     }

@@ -8,6 +8,7 @@
 use super::{Action, ContentKind, Intent, decode_canonical};
 use crate::request::reason::Refusal;
 use prost::Message as _;
+use tally_formats::ExactContent;
 
 /// Longest name of an exact action: it comes from a client and is printed on one line.
 const NAME_MAX_BYTES: usize = 64;
@@ -17,15 +18,6 @@ const NAME_MAX_BYTES: usize = 64;
 pub struct ExactAction {
     name: &'static str,
     category: Action,
-}
-
-/// The content of an intent with an exact action.
-#[derive(Clone, PartialEq, prost::Message)]
-struct ExactContent {
-    #[prost(string, tag = "1")]
-    action: String,
-    #[prost(bytes = "vec", tag = "2")]
-    content: Vec<u8>,
 }
 
 impl ExactAction {

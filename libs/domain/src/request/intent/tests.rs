@@ -82,11 +82,11 @@ fn digest_of_the_intent_is_the_digest_of_its_envelope() {
 fn key_spec_round_trips_and_rejects_impossible_thresholds() {
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     assert_eq!(KeySpec::from_bytes(&spec.to_bytes()).unwrap(), spec);
-    let bad = SpecBody { scheme: 1, t: 1, n: 3, purpose: 1 }.encode_to_vec();
+    let bad = KeySpecBody { scheme: 1, t: 1, n: 3, purpose: 1 }.encode_to_vec();
     assert_eq!(KeySpec::from_bytes(&bad), Err(BadIntent::Field { field: "threshold" }));
     let with = |scheme: Scheme, purpose: Purpose| {
         KeySpec::from_bytes(
-            &SpecBody { scheme: scheme.number(), t: 2, n: 3, purpose: purpose.number() }.encode_to_vec(),
+            &KeySpecBody { scheme: scheme.number(), t: 2, n: 3, purpose: purpose.number() }.encode_to_vec(),
         )
     };
     for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519] {
@@ -101,18 +101,18 @@ fn detached_content_is_signed_by_hash_and_has_one_encoding() {
     let file = vec![b'x'; 2 * ENVELOPE_MAX_BYTES];
     let whole =
         Intent { kind: ContentKind::Iso20022, detached: ContentRef::of(&file), content: file.clone(), ..sample() };
-    let body: Body = decode_canonical(&whole.to_bytes()).unwrap();
+    let body: IntentBody = decode_canonical(&whole.to_bytes()).unwrap();
     let read = Intent::from_body(body.clone()).unwrap();
     assert_eq!((read.content.len(), read.digest()), (0, whole.digest()));
     assert!(read.clone().attach(vec![b'y'; file.len()]).is_err() && sample().attach(file.clone()).is_err());
     assert_eq!(read.attach(file), Ok(whole));
     for (wrong, field) in [
-        (Body { content: vec![1], ..body.clone() }, "content_sha256"),
-        (Body { content_sha256: Vec::new(), ..body.clone() }, "content_sha256"),
-        (Body { kind: ContentKind::TokenCall.number(), ..body.clone() }, "content_sha256"),
-        (Body { action: Action::Tokenize.number(), ..body.clone() }, "content_sha256"),
-        (Body { content_size: 0, ..body.clone() }, "content_size"),
-        (Body { content_size: crate::request::detached::CONTENT_MAX_BYTES as u64 + 1, ..body }, "content_size"),
+        (IntentBody { content: vec![1], ..body.clone() }, "content_sha256"),
+        (IntentBody { content_sha256: Vec::new(), ..body.clone() }, "content_sha256"),
+        (IntentBody { kind: ContentKind::TokenCall.number(), ..body.clone() }, "content_sha256"),
+        (IntentBody { action: Action::Tokenize.number(), ..body.clone() }, "content_sha256"),
+        (IntentBody { content_size: 0, ..body.clone() }, "content_size"),
+        (IntentBody { content_size: crate::request::detached::CONTENT_MAX_BYTES as u64 + 1, ..body }, "content_size"),
     ] {
         assert_eq!(Intent::from_body(wrong), Err(BadIntent::Field { field }));
     }
