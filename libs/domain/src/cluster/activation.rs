@@ -1,0 +1,196 @@
+//! Activation of policy bundles. Each node votes once for the successor of a bundle, and a quorum of votes activates it
+//! everywhere (S-2.3). Any one node can veto a bundle. A node that receives the veto before it votes withholds its
+//! vote.
+//!
+//! Nodes vote on the successor of a digest, not on a version number, so two bundles with different versions cannot both
+//! follow the same one. All nodes therefore follow one chain of bundles, in whatever order votes and vetoes arrive.
+
+mod spec;
+
+pub use spec::VetoSpec;
+
+use crate::base::digest::Digest;
+use crate::base::ids::{ClusterId, NodeName};
+use crate::base::time::UnixMillis;
+use crate::cluster::boot::{BadSignedMessage, SignedMessage};
+use crate::cluster::quorum::{Quorum, quorum_without};
+use crate::cluster::roster::Roster;
+use crate::crypto::dsse::{Envelope, SigningKey};
+pub use crate::records::BundleCertificate;
+use crate::request::intent::decode_canonical;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use tally_formats::{BundleVetoBody, BundleVoteBody};
+
+/// DSSE payload type of a node's vote for a bundle.
+pub const BUNDLE_VOTE_TYPE: &str = "application/vnd.tally.bundle-vote.v1+protobuf";
+/// DSSE payload type of a node's veto of a bundle.
+pub const BUNDLE_VETO_TYPE: &str = "application/vnd.tally.bundle-veto.v1+protobuf";
+
+/// The version and digest of a bundle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BundleName {
+    /// The version number.
+    pub version: u64,
+    /// Its digest.
+    pub digest: Digest,
+}
+
+/// A node's vote to activate a bundle. The votes of a quorum must be the same, to the byte.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BundleVote {
+    /// The nodes' cluster.
+    pub cluster: ClusterId,
+    /// Digest of the bundle before it.
+    pub previous: Digest,
+    /// The bundle.
+    pub bundle: BundleName,
+    /// Nodes that the voter's operator has declared gone. The quorum is computed without them ([`quorum_without`]).
+    pub excluded: BTreeSet<NodeName>,
+}
+
+/// A node's veto of a bundle.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BundleVeto {
+    /// The node's cluster.
+    pub cluster: ClusterId,
+    /// The bundle.
+    pub bundle: BundleName,
+    /// Digest of the client's intent that asked for it.
+    pub intent: Digest,
+    /// The time of the veto, by the node's own clock.
+    pub time: UnixMillis,
+}
+
+impl BundleName {
+    fn from_parts(version: u64, digest: &[u8]) -> Option<Self> {
+        Some(Self { version, digest: Digest::from_slice(digest)? })
+    }
+}
+
+impl std::fmt::Display for BundleName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} ({})", self.version, self.digest)
+    }
+}
+
+impl BundleVote {
+    /// The canonical bytes, which nodes sign.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        BundleVoteBody {
+            cluster: self.cluster.as_str().into(),
+            previous: self.previous.0.to_vec(),
+            version: self.bundle.version,
+            digest: self.bundle.digest.0.to_vec(),
+            excluded: self.excluded.iter().map(ToString::to_string).collect(),
+        }
+        .encode_to_vec()
+    }
+
+    /// Signs the vote with a node's boot key. The node stores it before it sends it.
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(BUNDLE_VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    }
+
+    /// Verifies one node's signed vote, and returns the node and the vote. Activation requires a quorum of them.
+    ///
+    /// # Errors
+    /// [`BadSignedMessage`], including for a vote from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(BUNDLE_VOTE_TYPE, roster)?;
+        let vote = Self::from_bytes(bytes)?;
+        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
+    }
+
+    /// Reads the canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: BundleVoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
+    }
+
+    fn from_body(b: &BundleVoteBody) -> Option<Self> {
+        if !b.excluded.is_sorted_by(|a, b| a < b) {
+            return None;
+        }
+        Some(Self {
+            cluster: ClusterId::parse(&b.cluster).ok()?,
+            previous: Digest::from_slice(&b.previous)?,
+            bundle: BundleName::from_parts(b.version, &b.digest)?,
+            excluded: b.excluded.iter().map(|name| NodeName::parse(name).ok()).collect::<Option<_>>()?,
+        })
+    }
+}
+
+impl BundleVeto {
+    /// The canonical bytes, which the node signs.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        BundleVetoBody {
+            cluster: self.cluster.as_str().into(),
+            version: self.bundle.version,
+            digest: self.bundle.digest.0.to_vec(),
+            intent: self.intent.0.to_vec(),
+            time_ms: self.time.0,
+        }
+        .encode_to_vec()
+    }
+
+    /// Signs the veto with a node's boot key. The node stores it before it announces it.
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(BUNDLE_VETO_TYPE, self.to_bytes(), boot_key, boot_cert)
+    }
+
+    /// Verifies a node's signed veto, and returns the node and the veto.
+    ///
+    /// # Errors
+    /// [`BadSignedMessage`], including for a veto from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(BUNDLE_VETO_TYPE, roster)?;
+        let veto = Self::from_bytes(bytes)?;
+        if veto.cluster == roster.cluster { Ok((cert.node, veto)) } else { Err(BadSignedMessage::UnknownNode) }
+    }
+
+    /// Reads the canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: BundleVetoBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
+    }
+
+    fn from_body(b: &BundleVetoBody) -> Option<Self> {
+        Some(Self {
+            cluster: ClusterId::parse(&b.cluster).ok()?,
+            bundle: BundleName::from_parts(b.version, &b.digest)?,
+            intent: Digest::from_slice(&b.intent)?,
+            time: UnixMillis(b.time_ms),
+        })
+    }
+}
+
+impl BundleCertificate {
+    /// Verifies that a quorum of distinct nodes cast the same vote, and returns that vote.
+    ///
+    /// # Errors
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<BundleVote, BadSignedMessage> {
+        let mut agreed: Option<BundleVote> = None;
+        let mut voters = BTreeSet::new();
+        for message in &self.votes {
+            let (node, vote) = BundleVote::verify(message, roster)?;
+            if agreed.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
+                return Err(BadSignedMessage::Malformed);
+            }
+            agreed = Some(vote);
+        }
+        agreed.filter(|vote| quorum_without(roster, &vote.excluded).reached(&voters)).ok_or(BadSignedMessage::Malformed)
+    }
+}
+
+/// Whether these voters can activate a bundle. Any two such sets share an honest node that remembers its one vote.
+pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
+    Quorum::of(roster).reached(voters)
+}

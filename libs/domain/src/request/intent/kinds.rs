@@ -1,0 +1,247 @@
+//! The actions and content types of an intent, with their numbers on the wire.
+
+use crate::base::scheme::{HsmScheme, Purpose, Scheme};
+
+/// The operation that a client asks for.
+///
+/// This list is closed, because programs match it exhaustively. A new action is an [`super::ExactAction`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Sign the content with the key.
+    Sign,
+    /// Create the key by distributed key generation; the content is a [`super::KeySpec`].
+    CreateKey,
+    /// Create the key in a node's HSM; the content is a [`crate::keys::hsm_key::HsmKeySpec`].
+    CreateHsmKey,
+    /// Generate a data key and wrap it with the KEK; the content is a [`crate::keys::wrap::WrapSpec`], here and in the next
+    /// three.
+    GenerateDataKey,
+    /// Wrap with the KEK the plaintext that travels beside the intent.
+    Wrap,
+    /// Unwrap data that the KEK wrapped.
+    Unwrap,
+    /// Unwrap data that the KEK wrapped and wrap it again, without showing the plaintext.
+    Rewrap,
+    /// Create the KEK in a node's HSM; the content is a [`crate::keys::kek::KekSpec`].
+    CreateKek,
+    /// Change the KEK; the content is a [`crate::keys::kek::KekSpec`].
+    ChangeKek,
+    /// Freeze the key or the whole cluster. The content is a [`crate::cluster::freeze::FreezeSpec`].
+    Freeze,
+    /// Lift freezes; the content is a [`crate::cluster::freeze::UnfreezeSpec`].
+    Unfreeze,
+    /// Retire the key: it signs nothing any more.
+    RetireKey,
+    /// Destroy the secret of a retired key.
+    DestroyKey,
+    /// Give the key's holders new shares; the content is a [`crate::keys::key::change::ShareChangeParams`], here and in the next
+    /// two.
+    RefreshKey,
+    /// Give the key's holders new shares, also those that have lost theirs.
+    RepairKey,
+    /// Give other nodes shares of the key, or change its threshold.
+    ReshareKey,
+    /// Veto a policy bundle; the content is a [`crate::cluster::activation::VetoSpec`].
+    VetoPolicy,
+    /// Create a token domain in a node's HSM; the content is the domain's specification.
+    CreateDomain,
+    /// Rotate, suspend or delete a token domain; the content says which.
+    ChangeDomain,
+    /// Store a card number and return a card token. The content of this and all following actions is a `TokenCall`.
+    Tokenize,
+    /// Reveal a card number, or part of it.
+    Reveal,
+    /// Find the card tokens of a card number.
+    SearchToken,
+    /// Show a card token's state and the card's non-secret properties.
+    ShowToken,
+    /// Destroy the card number behind a card token, or all card numbers of a subject.
+    DeleteToken,
+    /// Suspend a card token. It cannot be used or revealed until it is resumed.
+    SuspendToken,
+    /// Resume a suspended card token.
+    ResumeToken,
+    /// Open a stream that tokenizes card numbers.
+    TokenizeMany,
+    /// Open a stream that reveals card tokens.
+    RevealMany,
+}
+
+impl Action {
+    /// The actions that can be pending approval, and that their client can cancel.
+    pub const CANCELLABLE: [Self; 7] = [
+        Self::Sign,
+        Self::Reveal,
+        Self::RetireKey,
+        Self::DestroyKey,
+        Self::RefreshKey,
+        Self::RepairKey,
+        Self::ReshareKey,
+    ];
+
+    /// The name in answers, logs and commands.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sign => "sign",
+            Self::CreateKey => "create_key",
+            Self::CreateHsmKey => "create_hsm_key",
+            Self::GenerateDataKey => "generate_data_key",
+            Self::Wrap => "wrap",
+            Self::Unwrap => "unwrap",
+            Self::Rewrap => "rewrap",
+            Self::CreateKek => "create_kek",
+            Self::ChangeKek => "change_kek",
+            Self::Freeze => "freeze",
+            Self::Unfreeze => "unfreeze",
+            Self::RetireKey => "retire_key",
+            Self::DestroyKey => "destroy_key",
+            Self::RefreshKey => "refresh_key",
+            Self::RepairKey => "repair_key",
+            Self::ReshareKey => "reshare_key",
+            Self::VetoPolicy => "veto_policy",
+            Self::CreateDomain => "create_domain",
+            Self::ChangeDomain => "change_domain",
+            Self::Tokenize => "tokenize",
+            Self::Reveal => "reveal",
+            Self::SearchToken => "search_token",
+            Self::ShowToken => "show_token",
+            Self::DeleteToken => "delete_token",
+            Self::SuspendToken => "suspend_token",
+            Self::ResumeToken => "resume_token",
+            Self::TokenizeMany => "tokenize_many",
+            Self::RevealMany => "reveal_many",
+        }
+    }
+}
+
+/// Type of an intent's content. It decides how every node decodes the content.
+///
+/// This list is closed, because programs match it exhaustively. A new kind is an [`super::ExactAction`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ContentKind {
+    /// A raw unsigned EVM transaction (EIP-2718 type byte and RLP).
+    EvmTransaction,
+    /// A message. Ed25519 signs it as it is, threshold ECDSA under the EIP-191 prefix, Taproot keys as BIP-340's tagged
+    /// hash. A key in an HSM signs the bytes as they are, hashed with SHA-256 where the scheme signs a digest (JWS).
+    Message,
+    /// A [`super::KeySpec`].
+    KeySpec,
+    /// A 32-byte digest of content that no node decodes; for keys of purpose [`Purpose::Raw`]. For a Taproot output
+    /// that commits to scripts, their Merkle root follows (BIP-341).
+    RawDigest,
+    /// A file of bank payments (ISO 20022 pain.001): its exact bytes are signed.
+    Iso20022,
+    /// A [`crate::keys::hsm_key::HsmKeySpec`].
+    HsmKeySpec,
+    /// A [`crate::keys::wrap::WrapSpec`].
+    WrapSpec,
+    /// A [`crate::keys::kek::KekSpec`].
+    KekSpec,
+    /// A [`crate::cluster::freeze::FreezeSpec`].
+    FreezeSpec,
+    /// A [`crate::cluster::freeze::UnfreezeSpec`].
+    UnfreezeSpec,
+    /// The parameters for retiring or destroying a key. They are empty, because the action and key name suffice. With
+    /// non-empty content, this kind marks an [`super::ExactAction`].
+    KeyEnd,
+    /// A [`crate::keys::key::change::ShareChangeParams`].
+    ShareOrder,
+    /// A [`crate::cluster::activation::VetoSpec`].
+    VetoSpec,
+    /// Specification of a token domain.
+    DomainSpec,
+    /// A change to a token domain.
+    DomainChange,
+    /// A card tokenization call.
+    TokenCall,
+    /// Typed data (EIP-712) as the JSON that wallets are given; for keys of purpose [`Purpose::Transaction`], because
+    /// contracts move value when they are shown its signature.
+    TypedData,
+    /// A message under the EIP-191 prefix, whatever backs the key.
+    PersonalMessage,
+    /// A list of [`crate::request::signatures::RawDigest`]: one signature for each, in its order.
+    RawDigests,
+    /// A partially signed Bitcoin transaction (BIP-174, BIP-370), binary.
+    Psbt,
+    /// A message that a transaction key signs according to BIP-322.
+    BitcoinMessage,
+    /// A [`crate::request::solana::SolanaTransaction`].
+    SolanaTransaction,
+    /// Text that a transaction key signs as a Solana off-chain message.
+    SolanaMessage,
+}
+
+/// Numbers on the wire; zero is never a value, so that a missing field is refused.
+macro_rules! numbers {
+    ($t:ident { $($v:ident = $n:literal),+ $(,)? }) => {
+        impl $t {
+            /// The number on the wire.
+            pub fn number(self) -> u32 {
+                match self { $(Self::$v => $n),+ }
+            }
+
+            /// Reads the number on the wire.
+            pub fn from_number(n: u32) -> Option<Self> {
+                match n { $($n => Some(Self::$v),)+ _ => None }
+            }
+        }
+    };
+}
+numbers!(Action {
+    Sign = 1,
+    CreateKey = 2,
+    CreateHsmKey = 3,
+    GenerateDataKey = 4,
+    Wrap = 5,
+    Unwrap = 6,
+    Rewrap = 7,
+    CreateKek = 8,
+    ChangeKek = 9,
+    Freeze = 20,
+    Unfreeze = 21,
+    RetireKey = 22,
+    DestroyKey = 23,
+    RefreshKey = 24,
+    RepairKey = 25,
+    ReshareKey = 26,
+    VetoPolicy = 30,
+    CreateDomain = 40,
+    ChangeDomain = 41,
+    Tokenize = 42,
+    Reveal = 43,
+    SearchToken = 44,
+    ShowToken = 45,
+    DeleteToken = 46,
+    TokenizeMany = 47,
+    RevealMany = 48,
+    SuspendToken = 49,
+    ResumeToken = 50,
+});
+numbers!(ContentKind {
+    EvmTransaction = 1,
+    Message = 2,
+    KeySpec = 3,
+    RawDigest = 4,
+    Iso20022 = 5,
+    HsmKeySpec = 6,
+    WrapSpec = 7,
+    KekSpec = 8,
+    FreezeSpec = 20,
+    UnfreezeSpec = 21,
+    KeyEnd = 22,
+    ShareOrder = 24,
+    VetoSpec = 30,
+    DomainSpec = 40,
+    DomainChange = 41,
+    TokenCall = 42,
+    TypedData = 50,
+    PersonalMessage = 51,
+    RawDigests = 52,
+    Psbt = 60,
+    BitcoinMessage = 61,
+    SolanaTransaction = 62,
+    SolanaMessage = 63,
+});
+numbers!(Scheme { EcdsaSecp256k1 = 1, Ed25519 = 2, Taproot = 3 });
+numbers!(HsmScheme { EcdsaP256 = 1, EcdsaSecp256k1 = 2, Ed25519 = 3, Rsa3072 = 4 });
+numbers!(Purpose { Transaction = 1, Message = 2, Raw = 3, Wrap = 4, Tokenize = 5 });

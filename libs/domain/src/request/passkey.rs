@@ -1,0 +1,273 @@
+//! Passkeys: credentials with which console users sign in a browser (WebAuthn level 3, section 7.2; `docs/adr/0026`).
+//!
+//! The challenge is the digest of the bytes that a file-based key would sign. A passkey can therefore sign any
+//! envelope, and every node and auditor can verify it without the console. Verification is stateless. The signature
+//! counter is ignored, because synced passkeys have none.
+
+mod key;
+mod mnemonic;
+
+pub use key::CredentialKey;
+pub use mnemonic::mnemonic;
+
+use crate::base::digest::{Digest, TaggedHash};
+use crate::base::ids::NodeName;
+use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
+pub use crate::records::{Assertion, PasskeySignature};
+use crate::request::approval::APPROVAL_TYPE;
+use crate::request::intent::decode_canonical;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+/// Maximum approvals covered by one assertion, enough for a morning's payments. Each approval carries the digests of
+/// the whole batch.
+pub const BATCH_MAX: usize = 50;
+
+/// Maximum number of consoles that a bundle may require, and so of assertions in a signature.
+pub const CONSOLES_NEEDED_MAX: usize = 3;
+
+/// Maximum signature size. A typical one has 300 bytes per console, and 32 of the largest still fit in a peer message.
+pub const SIGNATURE_MAX_BYTES: usize = 5 * 1024;
+
+/// Maximum sizes of client data and authenticator extensions. Browsers send about 250 bytes of client data and no
+/// extensions.
+const CLIENT_DATA_MAX_BYTES: usize = 1024;
+const EXTENSIONS_MAX_BYTES: usize = 1024;
+
+/// The prefix of a passkey's key ID.
+pub const PREFIX: &str = "passkey:";
+
+/// Flags of authenticator data (section 6.1).
+const USER_PRESENT: u8 = 0x01;
+const USER_VERIFIED: u8 = 0x04;
+const BACKUP_ELIGIBLE: u8 = 0x08;
+const BACKED_UP: u8 = 0x10;
+const NEW_CREDENTIAL: u8 = 0x40;
+const HAS_EXTENSIONS: u8 = 0x80;
+
+/// The cluster as a WebAuthn relying party.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RelyingParty {
+    /// The domain that passkeys are made for.
+    pub id: String,
+    /// The origin of each node's console. All are distinct.
+    pub consoles: BTreeMap<NodeName, String>,
+    /// The number of consoles at which an approver must sign an approval, or an admin a bundle.
+    pub consoles_needed: usize,
+}
+
+/// An enrolled passkey.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Passkey {
+    /// The id by which its authenticator finds it.
+    pub id: Vec<u8>,
+    /// Its public key, and with that its algorithm.
+    pub key: CredentialKey,
+    /// Whether it may be copied to other devices.
+    pub synced: bool,
+    /// The relying party that it belongs to.
+    pub party: Arc<RelyingParty>,
+}
+
+/// Why a passkey's signature is rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BadAssertion {
+    /// It is too long, or not in WebAuthn's format.
+    #[error("the passkey's response is malformed")]
+    Form,
+    /// It signs a different challenge.
+    #[error("the passkey signed a different challenge")]
+    Challenge,
+    /// It comes from a console that the bundle does not list, or twice from one console.
+    #[error("the passkey was used at a console that console.toml does not list, or twice at the same console")]
+    Origin,
+    /// It was made in a cross-origin frame.
+    #[error("the passkey was used in a cross-origin frame")]
+    Frame,
+    /// For another relying party.
+    #[error("the passkey is for another `rp_id`")]
+    Party,
+    /// User presence or user verification (PIN or biometrics) is missing.
+    #[error("the device did not verify its user: set up a PIN, face recognition or a fingerprint on it")]
+    Unverified,
+    /// Synced although it was enrolled as bound to its device, or the reverse.
+    #[error("the passkey's `synced` state has changed since it was enrolled: enrol it again")]
+    Backup,
+    /// The cryptographic verification failed.
+    #[error("the passkey's signature does not verify")]
+    Signature,
+}
+
+impl Passkey {
+    /// Verifies a signature over an envelope's content. Returns the number of consoles at which it was made, which is
+    /// at least one.
+    ///
+    /// # Errors
+    /// [`BadAssertion`].
+    pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Result<usize, BadAssertion> {
+        let fits = signature.len() <= SIGNATURE_MAX_BYTES;
+        let decoded = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
+        let decoded = decoded.filter(|decoded| (1..=CONSOLES_NEEDED_MAX).contains(&decoded.assertions.len()));
+        let PasskeySignature { assertions, batch } = decoded.ok_or(BadAssertion::Form)?;
+        let own = content_digest(envelope);
+        let challenge =
+            if batch.is_empty() { own } else { challenge_if_in_batch(&batch, own, &envelope.payload_type)? };
+        let consoles = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
+        let consoles = consoles.collect::<Result<BTreeSet<_>, _>>()?;
+        if consoles.len() == assertions.len() { Ok(consoles.len()) } else { Err(BadAssertion::Origin) }
+    }
+
+    /// Verifies one assertion, and returns the node at whose console it was made.
+    ///
+    /// # Errors
+    /// [`BadAssertion`].
+    pub fn check(&self, challenge: &[u8], assertion: &Assertion) -> Result<&NodeName, BadAssertion> {
+        let console = self.check_client_data(challenge, &assertion.client_data)?;
+        self.check_authenticator(&assertion.authenticator_data)?;
+        self.key.verify(&assertion.signed(), &assertion.signature).map_err(|_| BadAssertion::Signature)?;
+        Ok(console)
+    }
+
+    /// Implements the "limited verification algorithm" of section 5.8.1.2, which needs no JSON parser. Browsers older
+    /// than level 2 end the client data after the origin.
+    fn check_client_data(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
+        let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
+        let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
+        let (given, rest) = rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
+        let (origin, rest) = rest.split_once('"').ok_or(BadAssertion::Form)?;
+        if given != URL_SAFE_NO_PAD.encode(challenge) {
+            return Err(BadAssertion::Challenge);
+        }
+        let is_top = rest.strip_prefix(r#","crossOrigin":false"#).is_some_and(|rest| rest.starts_with(['}', ',']));
+        if !is_top && rest != "}" {
+            return Err(BadAssertion::Frame);
+        }
+        self.party
+            .consoles
+            .iter()
+            .find(|(_, console)| *console == origin)
+            .map(|(node, _)| node)
+            .ok_or(BadAssertion::Origin)
+    }
+
+    fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {
+        let Some((party, [flags, _, _, _, _, extensions @ ..])) = data.split_first_chunk::<32>() else {
+            return Err(BadAssertion::Form);
+        };
+        let has = |flag: u8| flags & flag != 0;
+        let announced = has(HAS_EXTENSIONS) != extensions.is_empty();
+        if has(NEW_CREDENTIAL) || !announced || extensions.len() > EXTENSIONS_MAX_BYTES {
+            Err(BadAssertion::Form)
+        } else if party != Digest::of(self.party.id.as_bytes()).as_bytes() {
+            Err(BadAssertion::Party)
+        } else if !has(USER_PRESENT) || !has(USER_VERIFIED) {
+            Err(BadAssertion::Unverified)
+        } else if has(BACKUP_ELIGIBLE) != self.synced || has(BACKED_UP) && !self.synced {
+            Err(BadAssertion::Backup)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether this passkey made the envelope's only signature, at any console. One console is enough for an action
+    /// that only stops something.
+    pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
+        let [only] = envelope.signatures.as_slice() else { return false };
+        let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
+        let is_named = named.is_some_and(|named| named == self.key.fingerprint().to_string());
+        is_named && self.verify(envelope, &only.signature).is_ok()
+    }
+}
+
+/// `passkey:` and the fingerprint, as envelopes name it.
+impl fmt::Display for Passkey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{}", self.key.fingerprint())
+    }
+}
+
+/// Returns the challenge of a batch that contains this approval. Only approvals may be batched, because a console could
+/// hide other payloads in the list.
+fn challenge_if_in_batch(batch: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
+    let digests: Option<Vec<_>> = batch.iter().map(|digest| Digest::from_slice(digest)).collect();
+    let digests = digests.filter(|all| (2..=BATCH_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
+    let digests = digests.filter(|_| payload_type == APPROVAL_TYPE).ok_or(BadAssertion::Form)?;
+    if digests.contains(&own) { Ok(batch_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
+}
+
+/// Returns the challenge for a batch of approvals. The digests must be in ascending order.
+pub fn batch_challenge(digests: &[Digest]) -> Digest {
+    digests.iter().fold(TaggedHash::new("tally/v1/approvals"), |hash, digest| hash.field(&digest.0)).finish()
+}
+
+impl Assertion {
+    /// Simulates a browser and a device-bound authenticator with a file-based key. Used in tests, and to try the
+    /// console without a device.
+    pub fn simulated(key: &SigningKey, rp_id: &str, origin: &str, challenge: &[u8]) -> Self {
+        let challenge = URL_SAFE_NO_PAD.encode(challenge);
+        let client_data =
+            format!(r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{origin}","crossOrigin":false}}"#);
+        let authenticator_data =
+            [&Digest::of(rp_id.as_bytes()).0[..], &[USER_PRESENT | USER_VERIFIED], &[0; 4]].concat();
+        let unsigned = Self { authenticator_data, client_data: client_data.into(), signature: Vec::new() };
+        Self { signature: key.sign(&unsigned.signed()), ..unsigned }
+    }
+
+    /// The bytes that the authenticator signs.
+    pub fn signed(&self) -> Vec<u8> {
+        [&self.authenticator_data[..], &Digest::of(&self.client_data).0].concat()
+    }
+}
+
+/// A key of an approver, console user or admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ApproverKey {
+    /// One that `tally` reads from a file.
+    File(VerifyingKey),
+    /// One that signs at the console.
+    Passkey(Passkey),
+}
+
+/// The authority that a valid signature carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SignatureWeight {
+    /// The signature has full authority.
+    Full,
+    /// A passkey signature from fewer consoles than the bundle requires. It can stop an operation, but cannot permit
+    /// one.
+    TooFewConsoles,
+}
+
+impl ApproverKey {
+    /// Checks one of an envelope's signatures; `None` if it is not this key's.
+    pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Option<SignatureWeight> {
+        match self {
+            Self::File(key) => {
+                let signed = crate::crypto::dsse::pae(&envelope.payload_type, &envelope.payload);
+                key.verify(&signed, signature).ok().map(|()| SignatureWeight::Full)
+            }
+            Self::Passkey(key) => {
+                let is_enough = key.verify(envelope, signature).ok()? >= key.party.consoles_needed;
+                Some(if is_enough { SignatureWeight::Full } else { SignatureWeight::TooFewConsoles })
+            }
+        }
+    }
+}
+
+impl From<VerifyingKey> for ApproverKey {
+    fn from(key: VerifyingKey) -> Self {
+        Self::File(key)
+    }
+}
+
+impl fmt::Display for ApproverKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(key) => write!(f, "{key}"),
+            Self::Passkey(key) => write!(f, "{key}"),
+        }
+    }
+}

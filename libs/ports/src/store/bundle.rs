@@ -1,0 +1,140 @@
+//! Writes and rows of policy bundles.
+
+use super::StoreError;
+use tally_domain::activation::BundleName;
+use tally_domain::digest::Digest;
+use tally_domain::ids::NodeName;
+use tally_domain::time::UnixMillis;
+
+/// One write about bundles.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BundleWrite {
+    /// Records the configured bundle at startup. Fails with [`super::Conflict::OtherBundle`] if a different signed
+    /// bundle is already active.
+    Begin {
+        /// The bundle.
+        bundle: BundleName,
+        /// Encoded signed bundle. None for a directory of rules, which any other directory may replace.
+        envelope: Option<Vec<u8>>,
+        /// The time of the write.
+        at: UnixMillis,
+    },
+    /// Stores a proposed bundle. Has no effect if it is already known. Fails with [`super::Conflict::BundleForked`] if
+    /// a different bundle has the same version.
+    Propose {
+        /// The bundle.
+        bundle: BundleName,
+        /// Digest of the bundle before it.
+        previous: Digest,
+        /// Encoded signed bundle.
+        envelope: Vec<u8>,
+        /// Whether all of its changes to the previous bundle are restrictive.
+        restrictive: bool,
+        /// When this node first saw it.
+        at: UnixMillis,
+        /// When this node votes for it, unless it is vetoed.
+        due: UnixMillis,
+    },
+    /// Stores this node's single vote for the successor of the active bundle. Repeating the same vote has no effect.
+    ///
+    /// Fails with [`super::Conflict::OtherBundle`] if `previous` is not active, [`super::Conflict::Voted`] if the node
+    /// voted for another successor, or [`super::Conflict::BundleVetoed`] if the bundle was vetoed.
+    Vote {
+        /// Digest of the bundle before it.
+        previous: Digest,
+        /// The bundle.
+        bundle: BundleName,
+        /// The encoded signed vote.
+        message: Vec<u8>,
+        /// Nodes whose machines the bundle removes or replaces. Their vetoes do not count.
+        removed_nodes: Vec<NodeName>,
+    },
+    /// Stores any node's veto, even of a bundle that this node has not seen. Only each node's first veto is retained.
+    Veto {
+        /// The bundle.
+        bundle: BundleName,
+        /// The node.
+        by: NodeName,
+        /// The encoded signed veto.
+        message: Vec<u8>,
+        /// When this node stored it.
+        at: UnixMillis,
+    },
+    /// Activates a bundle that a quorum has voted for. Fails with [`super::Conflict::OtherBundle`] if `previous` is not
+    /// active, or [`super::Conflict::Backwards`] if the version does not increase.
+    Activate {
+        /// The bundle.
+        bundle: BundleName,
+        /// Digest of the bundle before it.
+        previous: Digest,
+        /// Encoded signed bundle.
+        envelope: Vec<u8>,
+        /// The encoded quorum certificate.
+        certificate: Vec<u8>,
+        /// When this node stored it.
+        at: UnixMillis,
+    },
+    /// A precondition that writes nothing. The write batch fails with [`super::Conflict::OtherBundle`] unless this
+    /// bundle is active.
+    StillActive {
+        /// Digest of the bundle under which the decision was made.
+        digest: Digest,
+    },
+}
+
+/// A bundle as one node knows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BundleRow {
+    /// The bundle.
+    pub bundle: BundleName,
+    /// Digest of the bundle before it; none for the first.
+    pub previous: Option<Digest>,
+    /// When this node first saw it.
+    pub first_seen: UnixMillis,
+    /// When this node votes for it, unless it is vetoed.
+    pub due: UnixMillis,
+    /// Whether all of its changes to the previous bundle are restrictive.
+    pub restrictive: bool,
+    /// Encoded vote of this node, if it has voted for it.
+    pub vote: Option<Vec<u8>>,
+    /// The encoded quorum certificate and the time it was stored, if the bundle was activated.
+    pub activated: Option<(Vec<u8>, UnixMillis)>,
+}
+
+/// A veto as one node knows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VetoRow {
+    /// The vetoed bundle.
+    pub bundle: BundleName,
+    /// The node that vetoed it.
+    pub by: NodeName,
+    /// The encoded signed veto.
+    pub message: Vec<u8>,
+}
+
+/// Reads of stored bundles, votes and vetoes.
+pub trait Bundles {
+    /// The active bundle; none before the first start.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn active_bundle(&self) -> Result<Option<BundleName>, StoreError>;
+
+    /// All signed bundles that became active or still may, ordered by number.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn bundles(&self) -> Result<Vec<BundleRow>, StoreError>;
+
+    /// A signed bundle, encoded.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// All vetoes, by bundle and node.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn vetoes(&self) -> Result<Vec<VetoRow>, StoreError>;
+}

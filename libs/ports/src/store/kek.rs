@@ -1,0 +1,55 @@
+//! Writes and rows of KEK versions. Only a KEK's home node stores them.
+
+use tally_domain::ids::KeyName;
+use tally_domain::kek::{KekNumber, KekState, KekVersion};
+use tally_domain::time::UnixMillis;
+
+/// One write about a version of a KEK.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KekWrite {
+    /// Stores a version that the HSM has created. Fails with [`super::Conflict::KekVersion`] if its number is not the
+    /// next one, or another version has the same key.
+    Put {
+        /// The KEK.
+        kek: KeyName,
+        /// The version.
+        version: KekVersion,
+        /// Its key wrapped under the transfer key, if the node has two HSMs.
+        transfer: Option<Vec<u8>>,
+    },
+    /// Changes a version's state. Fails with [`super::Conflict::KekState`] unless it is in the state `from`.
+    Change {
+        /// The KEK.
+        kek: KeyName,
+        /// The version number.
+        number: KekNumber,
+        /// Its present state.
+        from: KekState,
+        /// Its next state.
+        to: KekState,
+        /// The time of the change.
+        at: UnixMillis,
+    },
+    /// Records a use of a version. Fails with [`super::Conflict::KekState`] unless it is enabled.
+    Use {
+        /// The KEK.
+        kek: KeyName,
+        /// The version number.
+        number: KekNumber,
+        /// Whether it wrapped something, which the store counts.
+        wrapped: bool,
+    },
+}
+
+/// A KEK version as stored at its home node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KekVersionRow {
+    /// The KEK.
+    pub kek: KeyName,
+    /// The version.
+    pub version: KekVersion,
+    /// Its key wrapped under the transfer key, if the node has two HSMs.
+    pub transfer: Option<Vec<u8>>,
+    /// How often it has wrapped something.
+    pub wraps: u64,
+}

@@ -1,0 +1,53 @@
+//! Bundles form a single chain, and a node votes for only one successor of each bundle.
+
+use super::{Edits, Read, Tables, require, store, unchanged};
+use crate::store::{BundleWrite, Conflict};
+use tally_domain::activation::BundleName;
+use tally_domain::digest::Digest;
+
+pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
+    match write {
+        BundleWrite::Begin { bundle, .. } => match tables.active_bundle()?.filter(|active| active.signed) {
+            None => store(),
+            Some(signed) if signed.name.digest == bundle.digest => unchanged(),
+            Some(_) => Err(Conflict::OtherBundle.into()),
+        },
+        BundleWrite::Propose { bundle, .. } => {
+            let conflicts = |stored: &BundleName| stored.version == bundle.version || stored.digest == bundle.digest;
+            match tables.bundle_names()?.into_iter().find(conflicts) {
+                None => store(),
+                Some(stored) if stored == *bundle => unchanged(),
+                Some(_) => Err(Conflict::BundleForked.into()),
+            }
+        }
+        BundleWrite::Vote { previous, bundle, removed_nodes, .. } => {
+            require_active(tables, previous)?;
+            match tables.bundle_vote(previous)? {
+                Some(voted) if voted == bundle.digest => unchanged(),
+                Some(_) => Err(Conflict::Voted.into()),
+                None if tables.vetoed_by(&bundle.digest)?.iter().any(|by| !removed_nodes.contains(by)) => {
+                    Err(Conflict::BundleVetoed.into())
+                }
+                None => store(),
+            }
+        }
+        BundleWrite::Veto { .. } => store(),
+        BundleWrite::Activate { bundle, previous, .. } => {
+            let active = require_active(tables, previous)?;
+            require(active.is_none_or(|active| active.version < bundle.version), Conflict::Backwards)?;
+            store()
+        }
+        BundleWrite::StillActive { digest } => {
+            require_active(tables, digest)?;
+            unchanged()
+        }
+    }
+}
+
+/// Requires that `digest` is the active bundle. A store without an active bundle passes: a node always starts with one,
+/// so only unrelated tests have none.
+fn require_active(tables: &dyn Tables, digest: &Digest) -> Read<Option<BundleName>> {
+    let active = tables.active_bundle()?.map(|active| active.name);
+    require(active.is_none_or(|active| active.digest == *digest), Conflict::OtherBundle)?;
+    Ok(active)
+}

@@ -1,0 +1,97 @@
+//! A name belongs to one key permanently. A key's retirement and destruction cannot be reversed, and a KEK's version
+//! number only increases.
+
+use super::freezes::require_unfrozen;
+use super::{Edit, Edits, Tables, require, store, unchanged};
+use crate::store::{Conflict, KekWrite, KeyRow, RetirementWrite};
+use tally_domain::key::KeyState;
+use tally_domain::key::end::{RetirementState, key_digest};
+use tally_domain::{KekNumber, KekState, KeyName, RequestId};
+
+pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
+    let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
+    require(free && tables.hsm_key(name)?.is_none() && tables.retirement_state(name)?.is_none(), Conflict::KeyExists)?;
+    store()
+}
+
+pub fn activate(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    let key = tables.key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
+    if key.state == KeyState::Pending { store() } else { unchanged() }
+}
+
+pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -> Edits<'a> {
+    require(tables.hsm_key(name)?.is_none(), Conflict::KeyExists)?;
+    require(
+        row.sealed_share.is_empty() || tables.retirement_state(name)? < Some(RetirementState::Destroying),
+        Conflict::Retired,
+    )?;
+    if let Some(stored) = tables.key(name)? {
+        require(key_digest(&stored.record) == key_digest(&row.record), Conflict::KeyExists)?;
+        require(stored.record == row.record, Conflict::StaleEpoch)?;
+        if row.sealed_share.is_empty() {
+            row.sealed_share = stored.sealed_share;
+        }
+    }
+    Ok(vec![Edit::PutKey(name, row)])
+}
+
+pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    match tables.hsm_key(name)? {
+        Some(stored) if stored.record == record => unchanged(),
+        None if tables.key(name)?.is_none() => store(),
+        Some(_) | None => Err(Conflict::KeyExists.into()),
+    }
+}
+
+/// Keeps the first quorum certificate, because any majority proves the same fact.
+pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    let key = tables.hsm_key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
+    if key.certificate.is_none() { store() } else { unchanged() }
+}
+
+pub fn retirement(tables: &dyn Tables, name: &KeyName, write: &RetirementWrite) -> Edits<'static> {
+    let state = tables.retirement_state(name)?;
+    let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
+    match write {
+        RetirementWrite::Certified { stage: retirement, .. } if state >= Some(retirement.certified()) => unchanged(),
+        // A node that was unreachable may receive the destruction without the retirement. The nodes that voted for the
+        // destruction had seen the retirement.
+        RetirementWrite::Certified { .. } => store(),
+        RetirementWrite::Destroyable => {
+            reached(RetirementState::Retired)?;
+            require_unfrozen(tables.blockers(name)?, name)?;
+            unchanged()
+        }
+        RetirementWrite::EraseShare => {
+            reached(RetirementState::Destroying)?;
+            require_unfrozen(tables.blockers(name)?, name)?;
+            let open = tables.key_epochs(name)?.into_iter().filter(|row| row.pending_share().is_some());
+            Ok(open.map(|row| super::epochs::discard(&row.record)).chain([Edit::Store]).collect())
+        }
+        RetirementWrite::Erased => {
+            reached(RetirementState::Destroying)?;
+            store()
+        }
+    }
+}
+
+pub fn kek(tables: &dyn Tables, write: &KekWrite) -> Edits<'static> {
+    match write {
+        KekWrite::Put { kek, version, .. } => {
+            let next = tables.last_kek_number(kek)?.map_or(KekNumber::FIRST, KekNumber::next);
+            require(version.number == next && !tables.has_kek_id(version.id)?, Conflict::KekVersion)?;
+            require(tables.hsm_key(kek)?.is_some(), Conflict::NoKey)?;
+            store()
+        }
+        KekWrite::Change { kek, number, from, to, .. } => {
+            let begun = matches!(from, KekState::Destroying | KekState::Destroyed);
+            let revives = begun && to != from && *to != KekState::Destroyed;
+            require(tables.kek_state(kek, *number)? == Some(*from) && !revives, Conflict::KekState)?;
+            store()
+        }
+        KekWrite::Use { kek, number, wrapped } => {
+            require(tables.kek_state(kek, *number)? == Some(KekState::Enabled), Conflict::KekState)?;
+            if *wrapped { store() } else { unchanged() }
+        }
+    }
+}

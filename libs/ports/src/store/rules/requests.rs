@@ -1,0 +1,67 @@
+//! A request id names one intent and has at most one result.
+
+use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
+use crate::store::{Conflict, RequestState, ReserveId};
+use tally_domain::time::UnixMillis;
+
+pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
+    let request = (&id.tenant, &id.request);
+    let Some(stored) = tables.request(request)? else { return store() };
+    if stored.reserved_id.intent_digest == id.intent_digest {
+        return set_refusal(tables, request, &stored.state, None, id.at);
+    }
+    require(stored.is_reusable_by(&id.client), Conflict::RequestDigest)?;
+    // The previous intent may have progressed further under an earlier bundle.
+    let former = tables.activity(request)?;
+    require(
+        !(former.voted || former.attempted || former.awaited_approval || former.has_verdict),
+        Conflict::RequestDigest,
+    )?;
+    Ok(vec![Edit::ReplaceIntent(id)])
+}
+
+/// Frees a request ID if no action has been taken for it.
+pub fn free<'a>(tables: &dyn Tables, request: RequestRef<'a>) -> Edits<'a> {
+    if tables.request(request)?.is_none_or(|stored| matches!(stored.state, RequestState::Completed(_))) {
+        return unchanged();
+    }
+    let activity = tables.activity(request)?;
+    if activity.voted || activity.attempted || activity.has_verdict || tables.objections(request)?.any() {
+        return unchanged();
+    }
+    Ok(vec![Edit::Store, Edit::ClearPending(request)])
+}
+
+pub fn refuse<'a>(tables: &dyn Tables, request: RequestRef<'a>, reason: &'a str, at: UnixMillis) -> Edits<'a> {
+    set_refusal(tables, request, &state(tables, request)?, Some(reason), at)
+}
+
+/// Stores a result even after a rejection or a cancellation, because other nodes have already produced it.
+pub fn complete<'a>(tables: &dyn Tables, request: RequestRef<'a>, result: &[u8]) -> Edits<'a> {
+    let progress = tables.progress(request)?.ok_or(Conflict::NoRequest)?;
+    match progress.result {
+        Some(stored) if stored == result => unchanged(),
+        Some(_) => Err(Conflict::Completed.into()),
+        None if progress.waited => Ok(vec![Edit::Store, Edit::ClearPending(request)]),
+        None => store(),
+    }
+}
+
+/// The state of a request whose id must be reserved.
+pub fn state(tables: &dyn Tables, request: RequestRef<'_>) -> Read<RequestState> {
+    Ok(tables.request(request)?.ok_or(Conflict::NoRequest)?.state)
+}
+
+/// Sets or clears the failure reason. Never overwrites a result, a rejection or a cancellation.
+fn set_refusal<'a>(
+    tables: &dyn Tables,
+    request: RequestRef<'a>,
+    state: &RequestState,
+    reason: Option<&'a str>,
+    at: UnixMillis,
+) -> Edits<'a> {
+    if matches!(state, RequestState::Completed(_)) || tables.objections(request)?.any() {
+        return unchanged();
+    }
+    Ok(vec![Edit::SetRefusal { request, reason, at }])
+}

@@ -1,0 +1,153 @@
+//! The rows that the rules read.
+
+use super::RequestRef;
+use crate::hsm::KekId;
+use crate::store::{
+    ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
+    StateSyncRow, StoreError, SyncSourceRow, SyncedKeyName,
+};
+use tally_domain::activation::BundleName;
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::key::end::RetirementState;
+use tally_domain::{ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
+
+/// The outcome of a read, which fails if the engine does or a row is corrupt.
+pub type Read<T> = Result<T, StoreError>;
+
+/// A storage engine's rows inside a transaction, including the earlier writes of the same batch. SQLite serves each
+/// read with one statement.
+pub trait Tables {
+    /// One request.
+    fn request(&self, request: RequestRef<'_>) -> Read<Option<RequestRow>>;
+    /// The state needed to store a request's result, if its ID is reserved.
+    fn progress(&self, request: RequestRef<'_>) -> Read<Option<Progress>>;
+    /// The other rows that a request has.
+    fn activity(&self, request: RequestRef<'_>) -> Read<Activity>;
+    /// A request's rejection and cancellation.
+    fn objections(&self, request: RequestRef<'_>) -> Read<Objections>;
+    /// The approvers' verdicts on a request, ordered by approver.
+    fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>>;
+    /// One attempt.
+    fn attempt(&self, attempt: &AttemptId) -> Read<Option<StoredAttempt>>;
+    /// Whether a precomputed presignature has already been used for a vote.
+    fn is_spent(&self, presignature: &Digest) -> Read<bool>;
+
+    /// One threshold key.
+    fn key(&self, name: &KeyName) -> Read<Option<KeyRow>>;
+    /// A key's epochs, in order.
+    fn key_epochs(&self, name: &KeyName) -> Read<Vec<EpochRow>>;
+    /// One HSM key.
+    fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>>;
+    /// This node's progress in retiring or destroying a key.
+    fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>>;
+    /// The state of one version of a KEK.
+    fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>>;
+    /// The number of a KEK's last version.
+    fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>>;
+    /// Whether a version of any KEK uses this HSM object ID.
+    fn has_kek_id(&self, id: KekId) -> Read<bool>;
+
+    /// Whether a freeze is known, in force or lifted.
+    fn has_freeze(&self, name: &FreezeName) -> Read<bool>;
+    /// The freezes and the retirement that may block a key.
+    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers>;
+
+    /// This machine's state sync.
+    fn state_sync(&self) -> Read<Option<StateSyncRow>>;
+    /// The sync sources that have sent any data.
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>>;
+    /// The synced state of a request.
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>>;
+    /// The synced records for a key name.
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>>;
+
+    /// The active bundle.
+    fn active_bundle(&self) -> Read<Option<ActiveBundle>>;
+    /// All signed bundles, in any order.
+    fn bundle_names(&self) -> Read<Vec<BundleName>>;
+    /// The successor of a bundle that this node has voted for.
+    fn bundle_vote(&self, previous: &Digest) -> Read<Option<Digest>>;
+    /// The nodes that have vetoed a bundle.
+    fn vetoed_by(&self, bundle: &Digest) -> Read<Vec<NodeName>>;
+
+    /// The latest start number of a peer, or of this node.
+    fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>>;
+    /// The head of the longest audit log that a peer has reported.
+    fn peer_head(&self, peer: &NodeName) -> Read<Option<PeerHead>>;
+    /// The size of the last checkpoint.
+    fn checkpoint_size(&self) -> Read<Option<u64>>;
+    /// The interrupted checks of a peer's messages for a key.
+    fn interrupted_check(&self, key: &KeyName, peer: &NodeName) -> Read<Option<InterruptedCheck>>;
+}
+
+/// The progress of a request.
+#[derive(Debug, Clone)]
+pub struct Progress {
+    /// Its encoded result, if it has one.
+    pub result: Option<Vec<u8>>,
+    /// The request is pending approval, or expired while pending.
+    pub waited: bool,
+}
+
+/// The actions recorded for a request, apart from the state in its own row.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Activity {
+    /// This node has voted for the request's limit reservations, or the row is from an older version that did not
+    /// record this.
+    pub voted: bool,
+    /// This node has voted in an attempt, or abandoned one.
+    pub attempted: bool,
+    /// The request is pending approval, or expired while pending.
+    pub awaited_approval: bool,
+    /// An approver has approved or rejected the request.
+    pub has_verdict: bool,
+}
+
+/// The rejection or cancellation that permanently blocks a request.
+#[derive(Debug, Clone, Default)]
+pub struct Objections {
+    /// The approver who rejected the request. If there are several, the first by name.
+    pub rejected_by: Option<ApproverName>,
+    /// Whether its client has cancelled it.
+    pub cancelled: bool,
+}
+
+impl Objections {
+    pub(super) fn any(&self) -> bool {
+        self.rejected_by.is_some() || self.cancelled
+    }
+
+    pub(super) fn require_none(self) -> Result<(), Conflict> {
+        match self.rejected_by {
+            Some(approver) => Err(Conflict::Rejected(approver)),
+            None => super::require(!self.cancelled, Conflict::Cancelled),
+        }
+    }
+}
+
+/// The freezes and the retirement that may block a key.
+#[derive(Debug, Clone)]
+pub struct KeyBlockers {
+    /// Freezes in force, in any order. The engine may leave out those of other keys.
+    pub freezes: Vec<(FreezeName, Scope)>,
+    /// Whether the key is retired or destroyed.
+    pub retired: bool,
+}
+
+/// An attempt and this node's vote, which remains stored after the attempt leaves the state `Voted`.
+#[derive(Debug, Clone)]
+pub struct StoredAttempt {
+    /// The encoded signed vote, if there is one.
+    pub message: Option<Vec<u8>>,
+    /// The attempt.
+    pub row: AttemptRow,
+}
+
+/// The active policy bundle.
+#[derive(Debug, Clone, Copy)]
+pub struct ActiveBundle {
+    /// The bundle.
+    pub name: BundleName,
+    /// False for an unsigned directory of rules.
+    pub signed: bool,
+}

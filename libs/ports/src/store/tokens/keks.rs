@@ -1,0 +1,48 @@
+//! KEKs of token domains, and keys that await destruction in the HSM.
+
+use crate::hsm::{IndexKeyId, KekId};
+use tally_domain::kek::KekNumber;
+use tally_domain::time::UnixMillis;
+use tally_domain::token::VersionState;
+
+/// How a KEK protects data keys. That decides where they can be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum KekKind {
+    /// Encrypts data keys that the node may hold for a while (KEK-E).
+    Sealing,
+    /// Wraps data keys that stay in the HSM (KEK-W).
+    Wrapping,
+}
+
+/// A token domain's KEK in the HSM.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DomainKek {
+    /// Its HSM object ID.
+    pub object: KekId,
+    /// How it protects data keys.
+    pub kind: KekKind,
+}
+
+/// A version of a domain's KEK as stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DomainKekRow {
+    /// Number of the version.
+    pub number: KekNumber,
+    /// The key.
+    pub kek: DomainKek,
+    /// Its state.
+    pub state: VersionState,
+    /// How many data keys are under it.
+    pub data_keys: u64,
+    /// When it was made.
+    pub created_at: UnixMillis,
+}
+
+/// A key that awaits destruction in the HSM.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum KeyToDestroy {
+    /// A KEK.
+    Kek(DomainKek),
+    /// A blind-index key.
+    Index(IndexKeyId),
+}

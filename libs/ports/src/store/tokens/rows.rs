@@ -1,0 +1,178 @@
+//! The rows that the vault's store returns, and the trait that reads them.
+
+use super::super::StoreError;
+use super::{CardFacts, DomainKekRow, ImportRow, KeyToDestroy, RotationKind, RotationRow, SealedCard, WrappedKey};
+use crate::store::hsm_backup::HsmBackupStore;
+use tally_domain::ids::{NodeName, RequestId, Subject};
+use tally_domain::time::UnixMillis;
+use tally_domain::token::{
+    CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState,
+};
+
+/// A domain as stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DomainRow {
+    /// Its name.
+    pub domain: TokenDomain,
+    /// Encoded record.
+    pub record: Vec<u8>,
+    /// The node whose HSM has its keys.
+    pub home: NodeName,
+    /// Whether a repeated card number gets the same card token.
+    pub reuse: Reuse,
+    /// Its state.
+    pub state: DomainState,
+    /// When it was made.
+    pub created_at: UnixMillis,
+}
+
+/// A version of a data key as stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataKeyRow {
+    /// Number of the version.
+    pub number: DataKeyNumber,
+    /// Its state.
+    pub state: VersionState,
+    /// The key under its KEK, unless it is destroyed.
+    pub wrapped: Option<WrappedKey>,
+    /// The number of encryptions under it.
+    pub seal_count: u64,
+    /// How many tokens are under it.
+    pub tokens: u64,
+    /// When it was made.
+    pub created_at: UnixMillis,
+}
+
+/// A version of a blind-index key as stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexKeyRow {
+    /// Number of the version.
+    pub number: IndexKeyNumber,
+    /// Its state.
+    pub state: VersionState,
+    /// Its HSM object ID (`CKA_ID`).
+    pub object: [u8; 16],
+    /// When it was made.
+    pub created_at: UnixMillis,
+}
+
+/// A token as stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenRow {
+    /// The token.
+    pub token: CardToken,
+    /// Its stored state.
+    pub state: StoredState,
+    /// Its encrypted card number. `None` if the domain allows no reveals or the card token is shredded.
+    pub sealed: Option<SealedCard>,
+    /// The non-secret attributes of its card number, unless it is shredded.
+    pub facts: Option<CardFacts>,
+    /// The subject whose card it is.
+    pub subject: Option<Subject>,
+    /// The moment from which the token is expired.
+    pub expires_at: Option<UnixMillis>,
+    /// Reveals that are left, if they are counted.
+    pub uses_left: Option<u32>,
+    /// When it was made.
+    pub created_at: UnixMillis,
+}
+
+/// Durable state of the card vault. A read sees every write batch whose future completed before the read began.
+pub trait Vault: HsmBackupStore {
+    /// One domain.
+    ///
+    /// # Errors
+    /// [`StoreError`], here and in all reads below.
+    fn token_domain(&self, domain: &TokenDomain) -> Result<Option<DomainRow>, StoreError>;
+
+    /// All domains by tenant and name.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn token_domains(&self) -> Result<Vec<DomainRow>, StoreError>;
+
+    /// All versions of a domain's data key, in order.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn data_keys(&self, domain: &TokenDomain) -> Result<Vec<DataKeyRow>, StoreError>;
+
+    /// All versions of a domain's blind-index key, in order.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn index_keys(&self, domain: &TokenDomain) -> Result<Vec<IndexKeyRow>, StoreError>;
+
+    /// All versions of a domain's KEK, in order.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn domain_keks(&self, domain: &TokenDomain) -> Result<Vec<DomainKekRow>, StoreError>;
+
+    /// Whether a domain has tokens, even if it is deleted.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn has_rows(&self, domain: &TokenDomain) -> Result<bool, StoreError>;
+
+    /// Keys that await destruction in the HSM.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn keys_to_destroy(&self) -> Result<Vec<KeyToDestroy>, StoreError>;
+
+    /// One token.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn token(&self, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError>;
+
+    /// Up to `limit` card tokens of a domain that follow `after`, in order. Includes shredded ones.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn tokens(&self, domain: &TokenDomain, after: Option<&CardToken>, limit: u32) -> Result<Vec<TokenRow>, StoreError>;
+
+    /// Up to `limit` card tokens of one subject that follow `after`, in order.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn tokens_of_subject(
+        &self,
+        domain: &TokenDomain,
+        subject: &Subject,
+        after: Option<&CardToken>,
+        limit: u32,
+    ) -> Result<Vec<CardToken>, StoreError>;
+
+    /// Tokens with this fingerprint under this index key, in order, at most `limit`; with a `subject`, only that
+    /// subject's.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn tokens_of_card(
+        &self,
+        domain: &TokenDomain,
+        fingerprint: (IndexKeyNumber, Fingerprint),
+        subject: Option<&Subject>,
+        limit: u32,
+    ) -> Result<Vec<CardToken>, StoreError>;
+
+    /// The last rotation of this kind of key, if there ever was one.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn rotation(&self, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError>;
+
+    /// An import.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn import(&self, domain: &TokenDomain, import: &RequestId) -> Result<Option<ImportRow>, StoreError>;
+
+    /// Removes overwritten and deleted data from the write-ahead log too, so that no file of the store holds it.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`] if a reader blocked the operation. The caller should retry.
+    fn purge_wal(&self) -> Result<(), StoreError>;
+}
