@@ -2,14 +2,14 @@
 
 mod store;
 
-use crate::output::{CommandOutput, Printer, UsageError, error_chain, metadata_lines, refusal_json};
-use crate::profile::ProfileArg;
-use crate::{crosscheck, evm_tx, input};
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use store::BatchStore;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, error_chain, metadata_lines, refusal_json};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::{crosscheck, evm_tx, input};
 use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 

@@ -1,20 +1,18 @@
 //! `tally cert`: TLS certificates for nodes and clients, from the cluster's own CA or a company CA. Private keys never
 //! move: only the signing request and the certificate are exchanged.
 
-pub mod authority;
 pub mod holder;
 mod install;
-pub mod pem;
 mod renew;
 
-use crate::disk::{self, Mode};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError, field};
-use authority::{Authority, DAYS_MAX, Subject};
-use pem::{CertDetails, Chain, CsrKey};
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+use tally_cli_support::authority::{Authority, DAYS_MAX, Subject};
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::pem::{self, CertDetails, Chain, CsrKey};
 use tally_domain::{ClientId, ClusterId, NodeName};
 
 /// A year, and a month to renew in.

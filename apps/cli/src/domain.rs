@@ -1,26 +1,20 @@
 //! `tally domain`: manages token domains and the lifecycle of their keys.
 
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, UsageError, field};
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
-use std::time::{Duration, Instant};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::rotation::wait_for_rotations;
 use tally_client::{Client, DomainInfo, RequestParams};
 use tally_domain::time::parse_duration;
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, NodeName, RequestId};
 use tally_tokenization::spec::{BadSpec, Mode, Reversibility};
 use tally_tokenization::{DomainChange, DomainSpec, Format, RotatedKey};
-
-/// Timeout for shredding. A million cards take several minutes.
-const SHRED_TIMEOUT: Duration = Duration::from_secs(3_600);
-
-/// The polling interval for the progress of a rotation.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// `tally domain ...`
 #[derive(Debug, clap::Subcommand)]
@@ -246,27 +240,6 @@ impl Rotate {
             return Ok(submitted);
         }
         Ok(render(&wait_for_rotations(client, &name, self.shred).await?))
-    }
-}
-
-/// Waits until all of the domain's rotations have finished and, with `shred`, its old keys are destroyed.
-pub async fn wait_for_rotations(client: &Client, name: &KeyName, shred: bool) -> anyhow::Result<DomainInfo> {
-    let start_time = Instant::now();
-    let progress = Progress::start(&format!("rotating {name}"), None);
-    loop {
-        let domain = client.domain(name).await?;
-        let rotating = domain.rotations.iter().any(|rotation| rotation.state != "finished");
-        let left = shred && (domain.doomed_keys > 0 || domain.keys.iter().any(|key| key.state == "previous"));
-        if !rotating && !left {
-            drop(progress);
-            return Ok(domain);
-        }
-        let paused = domain.rotations.iter().any(|rotation| rotation.state == "paused");
-        if paused || start_time.elapsed() > SHRED_TIMEOUT {
-            let how = if paused { "is paused" } else { "takes longer than an hour" };
-            anyhow::bail!("the rotation of {name} {how}; see `tally domain show {name}`");
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,10 +1,10 @@
 //! Enrolment files (`card.toml`), which the owner of a node or client sends to the admins for the roster. Each is a
 //! `roster.toml` with one entry and no secrets. It is unsigned, so the admins must confirm its keys with its owner.
 
-use crate::input;
-use crate::output::{UsageError, field};
 use serde_json::{Value, json};
 use std::path::Path;
+use tally_cli_support::input;
+use tally_cli_support::output::{UsageError, field};
 use tally_domain::ClusterId;
 use tally_domain::quorum::NodeAssignment;
 use tally_domain::roster::{RosterClient, RosterNode};

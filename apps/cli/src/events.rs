@@ -1,11 +1,11 @@
 //! `tally events`: prints a node's events as text lines or as CloudEvents.
 
-use crate::output::{CommandOutput, Printer, UsageError};
-use crate::policy::now;
 use crate::request::watch::{OutageNotice, RETRY_DELAY, find_node};
 use anyhow::Context as _;
 use std::io::Write as _;
 use std::ops::ControlFlow;
+use tally_cli_support::clock::now;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{Client, EventPage, EventQuery, Exit};
 use tally_domain::NodeName;
 use tally_domain::time::parse_duration;

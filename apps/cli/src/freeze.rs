@@ -1,13 +1,13 @@
 //! `tally freeze` and `tally unfreeze`.
 
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, field};
-use crate::profile::ProfileArg;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Acknowledgements, Client, ClientError, Code, Exit, FreezeInfo, Frozen, Refused, RequestParams, Unfrozen,
 };

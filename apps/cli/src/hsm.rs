@@ -4,8 +4,8 @@ mod doctor;
 mod replicate;
 mod status;
 
-use crate::output::CommandOutput;
-use crate::profile::ProfileArg;
+use tally_cli_support::output::CommandOutput;
+use tally_cli_support::profile::ProfileArg;
 
 /// `tally hsm ...`
 #[derive(Debug, clap::Subcommand)]

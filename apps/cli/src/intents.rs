@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tally_cli_support::output::RequestFailure;
 use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent};
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
@@ -24,19 +25,6 @@ const RETENTION_AFTER_EXPIRY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The store of a profile's signed intents.
 pub struct IntentStore {
     dir: PathBuf,
-}
-
-/// A failed request.
-#[derive(Debug, thiserror::Error)]
-#[error("{error}")]
-pub struct RequestFailure {
-    /// The request ID.
-    pub request_id: RequestId,
-    /// Whether a retry with this ID resends the same intent.
-    pub can_retry: bool,
-    /// The cause of the failure.
-    #[source]
-    pub error: ClientError,
 }
 
 /// An intent, and whether the user specified its request ID.
@@ -93,7 +81,10 @@ impl IntentStore {
         if !self.path(id).exists() {
             return Ok(None);
         }
-        Ok(Some(SignedIntent::from_bytes(&crate::input::file(&self.path(id), FILE_MAX_BYTES)?, client.profile())?))
+        Ok(Some(SignedIntent::from_bytes(
+            &tally_cli_support::input::file(&self.path(id), FILE_MAX_BYTES)?,
+            client.profile(),
+        )?))
     }
 
     /// Deletes the stored intent after a final outcome, unless the user specified the ID in order to repeat the
@@ -138,7 +129,7 @@ impl IntentStore {
             if !written.is_ok_and(|at| at + RETENTION_AFTER_EXPIRY < now) {
                 continue;
             }
-            let read = crate::input::file(&path, FILE_MAX_BYTES).ok();
+            let read = tally_cli_support::input::file(&path, FILE_MAX_BYTES).ok();
             let stored = read.and_then(|bytes| SignedIntent::from_bytes(&bytes, client.profile()).ok());
             if stored.is_some_and(|stored| stored.intent().expires_at < cutoff) {
                 // A leftover file is harmless.

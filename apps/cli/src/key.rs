@@ -8,24 +8,21 @@ mod retirement;
 mod shares;
 mod show;
 
-use crate::input;
 use crate::intents::IntentStore;
 use crate::node::signers_of;
-use crate::output::{CommandOutput, Printer};
-use crate::profile::ProfileArg;
 use addresses::{AccountArgs, AddressTypeArg, Addresses, Chain};
 use create::Create;
 use csr::Csr;
 use public::Format;
 use retirement::RetirementArgs;
 use shares::Shares;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::KeyBacking;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::{DerivationPath, KeyName, NodeName};
-
-pub use addresses::wallet;
-pub use public::jwk;
 
 /// `tally key ...`
 #[derive(Debug, clap::Subcommand)]

@@ -7,33 +7,18 @@
 //! Does not: hold shares or make decisions. It verifies the signatures that it shows, using libraries that no node
 //! signs with.
 
-mod approve;
-mod audit;
 mod batch;
-mod bench;
-mod bundle;
 mod cert;
-mod crosscheck;
-mod demo;
-mod dev;
-mod disk;
 mod domain;
 mod enrolment;
 mod events;
-mod evm_tx;
-mod formatting;
 mod freeze;
 mod hsm;
-mod input;
 mod intents;
 mod key;
-mod keyfile;
 mod manual;
 mod node;
-mod output;
 mod policy;
-mod profile;
-mod programs;
 mod recovery;
 mod report;
 mod request;
@@ -44,8 +29,10 @@ mod token;
 mod wrap;
 
 use clap::{Parser, Subcommand};
-use output::{CommandOutput, Printer};
 use std::process::ExitCode;
+use tally_cli_support::output::{self, CommandOutput, Printer};
+use tally_cli_support::{approve, audit, keyfile, profile};
+use tally_devtools::{bench, demo, dev};
 
 /// Use and administer a Tigertally cluster, which signs with threshold keys and HSM keys under a policy.
 ///

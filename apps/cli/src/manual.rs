@@ -1,11 +1,11 @@
 //! Shell completions and man pages, generated from the definitions that parse the arguments.
 
-use crate::output::CommandOutput;
 use anyhow::Context as _;
 use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+use tally_cli_support::output::CommandOutput;
 
 /// `tally completion SHELL`
 #[derive(Debug, clap::Args)]

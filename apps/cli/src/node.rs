@@ -11,13 +11,13 @@ mod suspicion;
 mod work;
 
 use crate::freeze;
-use crate::output::{CommandOutput, field};
-use crate::policy::now;
-use crate::profile::ProfileArg;
 use futures_util::future::join_all;
 use health::{NodeResponse, Validity, VoterAvailability, is_skewed, problems, skewed_clocks};
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
+use tally_cli_support::clock::now;
+use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
 use tally_domain::time::{format_duration, format_offset, median_offset};
 use tally_domain::{KeyName, UnixMillis};

@@ -10,22 +10,19 @@ mod fetch;
 mod init;
 mod limits;
 mod live;
-pub mod nodes;
+mod nodes;
 mod prove;
-mod read;
 mod show;
 mod sign;
 mod simulate;
 mod test;
 
-pub use limits::remaining as limits_left;
-pub use read::{LoadedBundle, from_bytes, load, now};
 pub use simulate::simulate_intent;
 
-use crate::input;
-use crate::output::{CommandOutput, UsageError};
-use crate::profile::ProfileArg;
 use std::path::{Path, PathBuf};
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::profile::ProfileArg;
 use tally_domain::RequestId;
 
 /// `tally policy ...`

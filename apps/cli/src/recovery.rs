@@ -4,13 +4,13 @@
 mod prune;
 mod status;
 
-use crate::output::{CommandOutput, Printer};
-use crate::profile::ProfileArg;
-use crate::programs;
 use anyhow::Context as _;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
+use tally_cli_support::output::{CommandOutput, Printer};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::programs;
 
 const RECOVERY_SHARES_HELP: &str = "Pass each custodian's recovery share with `--part FILE`.\n\
     The command prompts at the terminal for any missing shares.\n\

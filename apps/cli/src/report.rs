@@ -1,12 +1,12 @@
 //! `tally report`: summarizes a period of one node's audit log as text, printable HTML or CSV.
 
-use crate::output::{CommandOutput, Printer, UsageError};
-use crate::policy::now;
 use crate::request::list::{since, until, when_indexed};
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use tally_cli_support::clock::now;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{Client, ReportTable, RequestFilter, Tenants};
 use tally_domain::UnixMillis;
 
@@ -55,7 +55,7 @@ impl Report {
         if !["html", "htm", "csv"].contains(&extension.as_str()) {
             return Err(UsageError("--out must end with .html or .csv".into()).into());
         }
-        crate::disk::must_be_new(path)?;
+        tally_cli_support::disk::must_be_new(path)?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let write_error = || format!("cannot write {}", path.display());
         // Write the file atomically.

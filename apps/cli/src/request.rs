@@ -3,11 +3,11 @@
 pub mod list;
 pub mod watch;
 
-use crate::approve;
-use crate::formatting::utc;
-use crate::input;
-use crate::output::{CommandOutput, Printer, field};
 use serde_json::{Value, json};
+use tally_cli_support::approve;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer, field};
 use tally_client::{Client, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
@@ -78,7 +78,8 @@ impl Request {
             Self::Cancel { id, dry_run: false } => Ok(render_cancelled(&client.cancel_request(id).await?)),
             Self::List(list) => list.run(client, out).await,
             Self::Outcome { id, progress, transaction } => {
-                let not_notified = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
+                let not_notified =
+                    client.report_outcome(id, progress, &transaction, tally_cli_support::clock::now()).await?;
                 let lines = not_notified
                     .iter()
                     .map(|(endpoint, explain_state)| field("not notified", format!("{endpoint}: {explain_state}")));

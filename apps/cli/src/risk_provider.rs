@@ -1,13 +1,13 @@
 //! Risk providers. `--source` fetches their attestations for a request, and `tally source sign` acts as a provider.
 
-use crate::input;
-use crate::output::{CommandOutput, UsageError};
-use crate::policy::now;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use std::io::{IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use tally_cli_support::clock::now;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_client::{Client, Exit, RequestParams, SignedIntent, signing_key};
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;

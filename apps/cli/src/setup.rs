@@ -4,14 +4,15 @@ pub mod client;
 pub mod node;
 mod pin;
 
+use crate::cert;
 use crate::cert::holder::{ENROLMENT_FILE, TlsOwner};
-use crate::cert::{self, pem};
-use crate::disk;
 use crate::enrolment::Enrolment;
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
+use tally_cli_support::disk;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::pem;
 
 /// `host:port`
 #[derive(Debug, Clone)]

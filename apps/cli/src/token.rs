@@ -1,16 +1,14 @@
 //! `tally token`: card numbers (PANs) and their card tokens. A PAN is read from standard input, and is never an
 //! argument.
 
-mod import;
-
 use crate::domain::with_verdict;
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, UsageError, field};
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::path::Path;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{BoundCard, Client, DoneBy, Exit, RequestParams, TokenInfo};
 use tally_domain::token::CardToken as TokenText;
 use tally_domain::{KeyName, RequestId, SecretBytes, Subject, text};
@@ -38,7 +36,7 @@ pub enum Token {
     /// Tokenize the card numbers in a CSV or NDJSON file.
     ///
     /// To resume an interrupted import, run the same command again.
-    Import(import::Import),
+    Import(tally_card_import::Import),
 }
 
 /// What all have.

@@ -6,10 +6,10 @@ mod show;
 mod text;
 
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Printer};
-use crate::profile::ProfileArg;
 use call::{Generate, Rewrap, Seal, Unwrap};
 use lifecycle::{Create, Destroy, KekArgs, VersionArgs};
+use tally_cli_support::output::{CommandOutput, Printer};
+use tally_cli_support::profile::ProfileArg;
 use tally_domain::{KekChange, KeyName};
 
 /// `tally wrap ...`

@@ -1,7 +1,7 @@
 //! The options that select columns, and error messages about columns that suggest the right option.
 
 use super::names::{self, Role, normalized};
-use crate::output::UsageError;
+use tally_cli_support::output::UsageError;
 
 /// The maximum length of a name that a message echoes.
 const ECHO_MAX_CHARS: usize = 40;

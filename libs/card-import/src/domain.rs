@@ -4,8 +4,8 @@
 use super::columns::option;
 use super::rows::RowParser;
 use super::survey::Survey;
-use crate::output::UsageError;
-use crate::profile::ProfileArg;
+use tally_cli_support::output::UsageError;
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{ClientError, Exit};
 use tally_domain::KeyName;
 use tally_domain::token::Reuse;

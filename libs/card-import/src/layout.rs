@@ -10,7 +10,7 @@ use super::columns::{
     unknown_columns_error,
 };
 use super::names::{self, Role, normalized};
-use crate::output::UsageError;
+use tally_cli_support::output::UsageError;
 use zeroize::Zeroizing;
 
 /// A column.

@@ -4,6 +4,10 @@
 //! Results go to the output file, whose last line shows where to resume. The node also records its progress. For each
 //! message, rejected lines are written first. Anything missing after a crash therefore comes after the output's last
 //! line, and is sent again.
+//!
+//! Does: parses CSV and NDJSON files, and streams their cards to a node.
+//!
+//! Does not: create card tokens itself, or write card numbers to its result files.
 
 mod cells;
 mod columns;
@@ -16,8 +20,6 @@ mod result_files;
 mod rows;
 mod survey;
 
-use crate::output::{CommandOutput, Progress, UsageError, field};
-use crate::profile::ProfileArg;
 use anyhow::Context as _;
 use cells::PanCell;
 use columns::ColumnOptions;
@@ -34,6 +36,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use survey::{LineStats, Survey, survey};
+use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{CardRow, CardStream, Client, Exit, GivenToken, MESSAGE_ROWS_MAX, RequestParams, Row};
 use tally_domain::{KeyName, Reason, RequestId, SecretBytes};
 use tally_tokenization::Call;

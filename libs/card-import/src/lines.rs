@@ -4,11 +4,11 @@
 use super::cells::{SEPARATORS, looks_like_pan};
 use super::object::Object;
 use super::rows::object_in;
-use crate::input::object_length;
-use crate::output::UsageError;
 use sha2::{Digest as _, Sha256};
 use std::collections::VecDeque;
 use std::io::Read;
+use tally_cli_support::input::object_length;
+use tally_cli_support::output::UsageError;
 use tally_domain::Digest;
 use tally_domain::text::NotText;
 use zeroize::Zeroizing;

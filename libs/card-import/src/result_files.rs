@@ -1,12 +1,12 @@
 //! The two files that an import writes: card tokens and rejected lines. In each, the first line identifies the import,
 //! and the last line shows its progress.
 
-use crate::output::UsageError;
 use anyhow::Context as _;
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use tally_cli_support::output::UsageError;
 use zeroize::Zeroizing;
 
 /// Quotes text as a CSV cell, and prevents spreadsheets from treating it as a formula.

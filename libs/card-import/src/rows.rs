@@ -5,7 +5,7 @@ use super::columns::{self, ColumnOptions};
 use super::layout::Layout;
 use super::names::{self, Role};
 use super::object::{Object, Value};
-use crate::output::UsageError;
+use tally_cli_support::output::UsageError;
 use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
 use tally_tokenization::plaintext::contains_pan;

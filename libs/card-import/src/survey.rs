@@ -6,10 +6,10 @@ use super::columns::{ColumnOptions, in_line, option};
 use super::layout::{HeaderScanner, Layout};
 use super::lines::{Encoding, Line, Lines};
 use super::rows::{LineError, ParsedLine, RowParser, object_in};
-use crate::output::UsageError;
 use std::fmt::Display;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tally_cli_support::output::UsageError;
 use tally_domain::Digest;
 use tally_tokenization::pan::{Form, RevealedPan};
 

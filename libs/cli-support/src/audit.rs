@@ -4,10 +4,11 @@ mod chain;
 pub mod export;
 
 use crate::bundle::BundleApprovers;
+use crate::bundle::read;
 use crate::formatting::utc;
+use crate::input;
 use crate::output::{CommandOutput, Progress, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::{input, policy};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, parse_entries};
@@ -93,7 +94,7 @@ impl Audit {
 
 /// Runs `tally audit verify`.
 fn run_verify(dir: &Path, bundle: &Path, coverage: Coverage, verbose: bool) -> anyhow::Result<CommandOutput> {
-    Ok(match verify(dir, &policy::load(bundle)?, coverage)? {
+    Ok(match verify(dir, &read::load(bundle)?, coverage)? {
         Ok(reports) => render_verified(&reports, verbose),
         Err(findings) => render_findings(&findings),
     })
@@ -125,7 +126,7 @@ pub enum Coverage {
 /// Verifies all logs in a directory, and returns their reports or their faults.
 pub fn verify(
     dir: &Path,
-    first: &policy::LoadedBundle,
+    first: &read::LoadedBundle,
     coverage: Coverage,
 ) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
     let (mut logs, mut damaged, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());

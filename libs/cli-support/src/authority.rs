@@ -1,10 +1,10 @@
 //! A minimal certificate authority (CA) for one cluster. It issues node and client certificates, which differ in their
 //! SPIFFE ID, but no intermediate CAs.
 
-use super::pem;
+use crate::clock::now;
 use crate::disk::{self, Mode};
 use crate::output::UsageError;
-use crate::policy::now;
+use crate::pem;
 use anyhow::Context as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -14,8 +14,9 @@ use std::path::Path;
 use std::time::Duration;
 use tally_domain::{ClientId, ClusterId, NodeName, UnixMillis};
 
-/// Its certificate and its key, in its directory.
+/// The CA's certificate file, in its directory.
 pub const CERT: &str = "ca.pem";
+/// The CA's private key file, in its directory.
 pub const KEY: &str = "ca.key";
 
 /// Ten years: changing the authority means touching every node and client. No certificate lasts longer.

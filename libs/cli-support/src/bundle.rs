@@ -1,6 +1,9 @@
 //! A policy bundle from its directory. Files are made plain UTF-8 here, so that nodes of every version read the same
 //! bytes.
 
+pub mod membership;
+pub mod read;
+
 use crate::disk::{self, Mode};
 use crate::output::UsageError;
 use anyhow::Context as _;

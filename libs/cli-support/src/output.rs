@@ -1,6 +1,5 @@
 //! Everything that is printed: plain text for people, one JSON document for scripts, and the exit code.
 
-use crate::intents::RequestFailure;
 use serde_json::{Value, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -8,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tally_client::{ClientError, Exit, Refused};
-use tally_domain::UnixMillis;
 use tally_domain::time::format_duration;
+use tally_domain::{RequestId, UnixMillis};
 use tally_tokenization::plaintext::redact_possible_pans;
 use tally_tokenization::scrub::scrub;
 
@@ -31,6 +30,19 @@ pub struct CommandOutput {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UsageError(pub String);
+
+/// A failed request.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct RequestFailure {
+    /// The request ID.
+    pub request_id: RequestId,
+    /// Whether a retry with this ID resends the same intent.
+    pub can_retry: bool,
+    /// The cause of the failure.
+    #[source]
+    pub error: ClientError,
+}
 
 /// The output mode: text or JSON.
 #[derive(Debug, Clone, Copy)]

@@ -22,18 +22,25 @@ static ALGORITHMS: [&SignatureAlgorithm; 4] =
 
 /// The certificates of a file.
 pub struct Chain {
+    /// The certificates, in the order of the file.
     pub all: Vec<CertificateDer<'static>>,
+    /// The details of the first certificate.
     pub first: CertDetails,
 }
 
 /// The parsed fields of a certificate.
 pub struct CertDetails {
+    /// The subject's distinguished name.
     pub subject: String,
     issuer: String,
+    /// The URIs among the subject alternative names.
     pub uris: Vec<String>,
+    /// The DNS names and IP addresses among the subject alternative names.
     pub hosts: Vec<String>,
     not_before: UnixMillis,
+    /// The expiry time.
     pub not_after: UnixMillis,
+    /// The SHA-256 of the public key info, in hex.
     pub spki_sha256: String,
 }
 

@@ -7,6 +7,12 @@ use tally_client::{Client, ClientError, Profile};
 /// The path of the profile that `tally dev init` writes, relative to the cluster's directory.
 pub const DEFAULT: &str = "client/profile.toml";
 
+/// The file with a client's TLS key, next to its profile.
+pub const TLS_KEY: &str = "client.key";
+
+/// The file with a client's intent key, next to its profile.
+pub const INTENT_KEY: &str = "intent.key";
+
 /// `--profile FILE`.
 #[derive(Debug, clap::Args)]
 pub struct ProfileArg {
@@ -39,4 +45,13 @@ impl ProfileArg {
 pub fn client(path: &Path) -> anyhow::Result<Client> {
     let profile = Profile::load(path).map_err(ClientError::from)?;
     Ok(Client::new(profile)?)
+}
+
+/// The text of `profile.toml`.
+pub fn to_toml([tenant, id, cluster]: [&str; 3], addresses: &[impl std::fmt::Display], ca: &str) -> String {
+    let endpoints: Vec<_> = addresses.iter().map(|address| format!("https://{address}")).collect();
+    format!(
+        "tenant = \"{tenant}\"\nclient = \"{id}\"\ncluster = \"{cluster}\"\nendpoints = {endpoints:?}\nca = \"{ca}\"\n\
+         cert = \"client.pem\"\nkey = \"{TLS_KEY}\"\nintent_key = \"{INTENT_KEY}\"\n"
+    )
 }

@@ -1,8 +1,10 @@
 //! The other programs of this installation.
 
 use crate::output::UsageError;
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use tally_domain::dsse::VerifyingKey;
 
 /// Locates a program: at the path given with `option`, next to this program, or on the PATH.
 pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
@@ -20,4 +22,21 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
          package {name}"
     );
     found.ok_or_else(|| UsageError(missing).into())
+}
+
+/// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
+pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
+    #[derive(serde::Deserialize)]
+    struct InitOutput {
+        identity: String,
+    }
+    let run = Command::new(tallyd).arg("--config").arg(config).arg("--init").output();
+    let output = run.with_context(|| format!("cannot run {}", tallyd.display()))?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        bail!("{} --init failed for {}: {}", tallyd.display(), config.display(), why.trim());
+    }
+    let message = || format!("{} --init printed no identity", tallyd.display());
+    let response: InitOutput = serde_json::from_slice(&output.stdout).with_context(message)?;
+    VerifyingKey::parse(&response.identity).with_context(message)
 }

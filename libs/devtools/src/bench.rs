@@ -9,13 +9,13 @@ mod wrap;
 
 use crate::dev::files::VENDOR;
 use crate::dev::samples::{self, Change};
-use crate::key::wallet;
-use crate::output::{CommandOutput, Progress, UsageError, field};
 use load::{Load, Measurement, run};
 use serde_json::{Value, json};
 use stages::Stages;
 use std::sync::Arc;
 use tally_chains::{Eip1559, eip1559_unsigned, parse_evm_address};
+use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
+use tally_cli_support::public_key::wallet;
 use tally_client::{Client, ClientError, Exit, RequestParams};
 use tally_domain::facts::Amount;
 use tally_domain::signatures::RawDigest;
@@ -125,7 +125,7 @@ impl Sign {
     fn params(&self, number: u64) -> RequestParams {
         if let Some(count) = self.transfers {
             // With the time in it, no log has the file from an earlier run.
-            let unique = u128::from(crate::policy::now().0) << 64 | u128::from(number);
+            let unique = u128::from(tally_cli_support::clock::now().0) << 64 | u128::from(number);
             return RequestParams::sign_payment(self.key.clone(), payroll::file(unique, count).into_bytes());
         }
         if let Some(count) = self.digests {

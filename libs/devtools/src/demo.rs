@@ -25,12 +25,12 @@ mod wrap;
 
 use crate::dev::cluster::NODE_LOG;
 use crate::dev::up::{Keys, StopSignal, hints};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, Printer, error_chain};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, Printer, error_chain};
 use tally_client::Exit;
 use tour::{Step, Tour};
 

@@ -1,20 +1,20 @@
 //! `tally dev`: a development cluster on one machine. Each node has its own directory, software HSM and log.
 
-pub mod cluster;
-pub mod console;
-pub mod files;
-pub mod init;
+pub(crate) mod cluster;
+pub(crate) mod console;
+pub(crate) mod files;
+pub(crate) mod init;
 mod pids;
-pub mod ports;
+pub(crate) mod ports;
 mod recovery;
-pub mod replace;
-pub mod samples;
+pub(crate) mod replace;
+pub(crate) mod samples;
 mod softhsm;
-pub mod up;
+pub(crate) mod up;
 
-use crate::output::{CommandOutput, Printer};
-use crate::profile::ProfileArg;
 use std::path::PathBuf;
+use tally_cli_support::output::{CommandOutput, Printer};
+use tally_cli_support::profile::ProfileArg;
 
 /// `tally dev ...`
 #[derive(Debug, clap::Subcommand)]

@@ -54,7 +54,7 @@ impl BatchStore {
 
     /// Reads one hex-encoded intent per line.
     fn read(&self, profile: &Profile) -> Option<Vec<SignedIntent>> {
-        let text = String::from_utf8(crate::input::file(&self.0, FILE_MAX_BYTES).ok()?).ok()?;
+        let text = String::from_utf8(tally_cli_support::input::file(&self.0, FILE_MAX_BYTES).ok()?).ok()?;
         text.lines().map(|line| SignedIntent::from_bytes(&hex::decode(line).ok()?, profile).ok()).collect()
     }
 

@@ -1,16 +1,16 @@
 //! The certificate files in a node's or client's directory. Their paths come from its `node.toml` or `profile.toml`.
 
-use super::authority::Subject;
-use super::pem::{self, Chain};
 use crate::enrolment::{Enrolment, Entry};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError, field};
-use crate::{disk, input};
 use rcgen::KeyPair;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+use tally_cli_support::authority::Subject;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::pem::{self, Chain};
+use tally_cli_support::{disk, input};
 use tally_domain::{ClientId, ClusterId, NodeName, Tenant};
 
 pub const CONFIG: &str = "node.toml";

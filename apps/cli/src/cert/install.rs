@@ -1,10 +1,6 @@
 //! `tally cert install`: validates a certificate before it replaces a working one.
 
-use super::authority::Subject;
 use super::holder::TlsOwner;
-use super::pem::{self, Chain};
-use crate::output::{CommandOutput, UsageError};
-use crate::{disk, input, policy};
 use anyhow::Context as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -13,6 +9,11 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, RootCertStore};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tally_cli_support::authority::Subject;
+use tally_cli_support::bundle::read;
+use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::pem::{self, Chain};
+use tally_cli_support::{disk, input};
 
 /// `tally cert install`
 #[derive(Debug, clap::Args)]
@@ -86,7 +87,7 @@ impl Install {
         let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active \
              bundle with --bundle FILE";
         let file = self.bundle.as_deref().ok_or_else(|| UsageError(needed.into()))?;
-        let bundle = policy::load(file)?.bundle;
+        let bundle = read::load(file)?.bundle;
         let is_listed = match &holder.subject {
             Subject::Node(name, _) => bundle.roster().node(name).is_some_and(|node| node.has_tls_key(hash)),
             Subject::Client(id) => {

@@ -1,13 +1,13 @@
 //! `tally cert renew`: a request for the next certificate. The key and certificate in use stay as they are.
 
-use super::authority::Subject;
 use super::holder::{ENROLMENT_FILE, TlsOwner};
-use super::pem;
-use crate::disk;
 use crate::enrolment::Entry;
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError};
 use std::path::PathBuf;
+use tally_cli_support::authority::Subject;
+use tally_cli_support::disk;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::pem;
 
 /// `tally cert renew`
 #[derive(Debug, clap::Args)]

@@ -1,13 +1,13 @@
 //! `tally hsm doctor`: tests an HSM before a node uses it.
 
-use crate::output::{CommandOutput, Progress, field};
-use crate::programs;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
+use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::programs;
 use tally_client::Exit;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;

@@ -1,7 +1,7 @@
 //! `tally hsm replicate`: copies KEKs to standby HSMs.
 
-use crate::output::{CommandOutput, Progress, UsageError, field};
 use serde_json::{Value, json};
+use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
 use tally_client::{Client, ClientError, Exit, KekInfo, KekVersionInfo, RequestParams};
 use tally_domain::{KekChange, KeyName};
 

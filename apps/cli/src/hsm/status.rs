@@ -1,9 +1,9 @@
 //! `tally hsm status`: prints one block for each HSM.
 
 use crate::node::{hsm_json, last_signed};
-use crate::output::{CommandOutput, field};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 
 /// The node's identity key is in the primary HSM. The standby's canary key carries no authority, and only shows that

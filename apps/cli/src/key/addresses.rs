@@ -1,15 +1,16 @@
 //! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
 
-use crate::input;
-use crate::output::{CommandOutput, Printer, UsageError, field};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 use tally_chains::bitcoin::{self, Account, AddressType};
-use tally_chains::{INDEX_MAX, Wallet, evm_address, solana};
-use tally_client::{Client, KeyBacking, KeyInfo};
+use tally_chains::{INDEX_MAX, evm_address, solana};
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
+use tally_cli_support::public_key::{ONE_ADDRESS, wallet};
+use tally_client::{Client, KeyInfo};
 use tally_domain::key::end::RetirementState;
-use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose, Scheme};
+use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
 
 /// The maximum number of addresses per command. Each costs a derivation and a line of output.
 const COUNT_MAX: u32 = 100_000;
@@ -161,32 +162,6 @@ impl AddressFormat {
         if let Self::Bitcoin(_, kind) = self { Some(kind.as_str()) } else { None }
     }
 }
-
-/// Returns the key's public root, together with the account path.
-pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
-    let no_chain = || {
-        UsageError(format!(
-            "key {} has no address: no supported chain uses its scheme, {}",
-            key.name,
-            key.backing.scheme()
-        ))
-    };
-    let (scheme, public_key, chain_code) = match &key.backing {
-        KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
-            let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
-            (*scheme, root.to_bytes().to_vec(), Some(Digest(root.attrs().chain_code)))
-        }
-        KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
-        KeyBacking::Hsm { public_key, .. } if account.is_root() => {
-            return Ok(Wallet::from_hsm_key(public_key).ok_or_else(no_chain)?);
-        }
-        KeyBacking::Hsm { .. } => return Err(UsageError(ONE_ADDRESS.into()).into()),
-        KeyBacking::Kek { .. } => return Err(no_chain().into()),
-    };
-    Ok(Wallet { scheme, public_key, chain_code, account: account.clone() })
-}
-
-const ONE_ADDRESS: &str = "an HSM key has no child keys and only one address: run `tally key address` without --path";
 
 /// Prints the warnings that a user should see before sharing an address in this format.
 fn warn(key: &KeyInfo, form: AddressFormat, out: Printer) {

@@ -1,10 +1,10 @@
 //! `tally key create`
 
 use super::show::{record, to_json};
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, UsageError};
 use serde_json::Value;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Progress, UsageError};
 use tally_client::{Client, NodeInfo, RequestParams};
 use tally_domain::roster::NodeRole;
 use tally_domain::{Backing, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, Purpose, RequestId, Scheme, Threshold};

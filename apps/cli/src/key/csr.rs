@@ -1,11 +1,11 @@
 //! `tally key csr`: creates a certificate signing request (RFC 2986). The key signs it as an ordinary message.
 
-use crate::crosscheck;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use serde_json::json;
+use tally_cli_support::crosscheck;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_client::{Client, KeyBacking, RequestParams};
 use tally_domain::{HsmScheme, KeyName, PublicKey, Purpose, RequestId};
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};

@@ -1,10 +1,10 @@
 //! `tally key retire` and `tally key destroy`.
 
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::simulate_intent;
 use serde_json::json;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_client::{Client, Exit, RequestParams, RetiredKey, RetirementAtNode};
 use tally_domain::key::end::{KeyRetirement, RetirementState};
 use tally_domain::{KeyName, Reason, RequestId};

@@ -1,12 +1,12 @@
 //! `tally key refresh`, `repair` and `reshare`: shows the plan, creates new shares, and switches to them.
 
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Printer, Progress, UsageError, field};
 use crate::policy::simulate_intent;
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, ClientError, KeyBacking, NewShares, RequestParams};
 use tally_domain::key::change::{Holders, ShareChange, ShareChangeParams, join_names};
 use tally_domain::{Intent, KeyName, NodeName, Reason, RequestId};

@@ -2,8 +2,8 @@
 
 use crate::freeze;
 use crate::node::signers::SignerHealth;
-use crate::output::{CommandOutput, field};
 use serde_json::{Value, json};
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
 use tally_domain::Network;
 

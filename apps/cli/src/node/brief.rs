@@ -2,7 +2,7 @@
 
 use super::{certificates, replicas, sinks, state_sync, suspicion};
 use crate::freeze;
-use crate::output::field;
+use tally_cli_support::output::field;
 use tally_client::{ClientError, NodeInfo};
 
 /// Formats the overall verdict, which is the first line.

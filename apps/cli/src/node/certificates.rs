@@ -1,10 +1,10 @@
 //! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
 use super::health::NodeResponse;
-use crate::formatting::utc;
-use crate::output::field;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::field;
 use tally_client::{CertificateInfo, NodeInfo};
 use tally_domain::time::format_duration;
 

@@ -1,8 +1,8 @@
 //! A node's replicas in `tally node status`.
 
-use crate::output::field;
 use serde_json::{Value, json};
 use std::time::Duration;
+use tally_cli_support::output::field;
 use tally_client::{FollowerInfo, NodeInfo};
 
 /// Followers report every second. One that has been silent this long is considered down.

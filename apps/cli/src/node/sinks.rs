@@ -1,7 +1,7 @@
 //! A node's event sinks in `tally node status`.
 
-use crate::output::field;
 use serde_json::{Value, json};
+use tally_cli_support::output::field;
 use tally_client::{NodeInfo, SinkInfo};
 
 pub fn lines(node: &NodeInfo) -> Vec<String> {

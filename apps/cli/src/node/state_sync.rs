@@ -1,7 +1,7 @@
 //! The progress of a new machine's state sync, for each sync source.
 
-use crate::output::field;
 use serde_json::{Value, json};
+use tally_cli_support::output::field;
 use tally_client::{NodeInfo, SyncSourceInfo};
 use tally_domain::Reason;
 

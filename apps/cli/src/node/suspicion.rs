@@ -1,7 +1,7 @@
 //! Signs of peer misbehavior: a node's own bans, bans reported by other nodes, and interrupted checks.
 
-use crate::output::field;
 use serde_json::{Map, Value, json};
+use tally_cli_support::output::field;
 use tally_client::{InterruptedCheckInfo, NodeInfo};
 use tally_domain::ports::store::INTERRUPTIONS_MAX;
 

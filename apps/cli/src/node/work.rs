@@ -1,8 +1,8 @@
 //! A node's workload, the last signature time of each key, and the result of its last reload.
 
-use crate::formatting::utc;
-use crate::output::field;
 use serde_json::{Value, json};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::field;
 use tally_client::{KeyUse, NodeInfo, PresignatureStock, WorkInfo};
 use tally_domain::UnixMillis;
 

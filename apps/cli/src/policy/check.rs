@@ -1,10 +1,10 @@
 //! `tally policy check`
 
 use super::advice;
-use crate::bundle;
-use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
+use tally_cli_support::bundle;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_domain::Edition;
 use tally_policy::{Bundle, Case};
 

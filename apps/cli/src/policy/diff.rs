@@ -1,11 +1,12 @@
 //! `tally policy diff`
 
-use super::{nodes, read};
-use crate::output::{CommandOutput, UsageError, field};
-use crate::profile::ProfileArg;
+use super::nodes;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
+use tally_cli_support::bundle::read;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_domain::ClientId;
 use tally_policy::{Bundle, Change, Direction, changes, is_restrictive, node_change, span_words};
 

@@ -2,13 +2,13 @@
 //! existing roster text is preserved, including comments.
 
 use crate::enrolment::{Enrolment, Entry};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError, field};
-use crate::{bundle, disk, input, keyfile};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::{bundle, disk, input, keyfile};
 use tally_domain::dsse::VerifyingKey;
 use tally_policy::Files;
 use toml::{Spanned, Value};

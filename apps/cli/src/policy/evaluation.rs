@@ -1,8 +1,8 @@
 //! Formats a policy decision on a request, and the request's charges to velocity limits.
 
-use crate::formatting::{remaining_time, units};
-use crate::output::field;
 use serde_json::{Value, json};
+use tally_cli_support::formatting::{remaining_time, units};
+use tally_cli_support::output::field;
 use tally_client::{BucketUsage, EvaluationInfo, LimitChargeInfo};
 use tally_domain::{Reason, UnixMillis};
 use tally_policy::span_words;

@@ -2,11 +2,11 @@
 //! limit usage at the time, and its current state.
 
 use super::evaluation::{UsageTime, charge, charge_json, fact_lines, reason_lines, to_json as judgement_json};
-use super::read;
-use crate::formatting::{remaining_time, utc};
-use crate::output::{CommandOutput, field};
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
+use tally_cli_support::clock;
+use tally_cli_support::formatting::{remaining_time, utc};
+use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};
 
@@ -25,7 +25,7 @@ pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandO
     }
     match last_error {
         Some(error) if explanations.is_empty() => Err(error.into()),
-        _ => Ok(render(id, &explanations, read::now())),
+        _ => Ok(render(id, &explanations, clock::now())),
     }
 }
 

@@ -1,13 +1,14 @@
 //! `tally policy fetch`: downloads the active bundle and its files, as the basis for the next bundle.
 
-use super::{read, show};
-use crate::disk::{self, Mode};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError, error_chain, field};
+use super::show;
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use tally_cli_support::bundle::read;
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError, error_chain, field};
 use tally_client::{Client, Exit};
 
 /// `tally policy fetch`
@@ -57,7 +58,7 @@ impl Fetch {
             return Ok(CommandOutput::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
         };
         disk::create(&out, signed.to_bytes(), Mode::Public)?;
-        crate::bundle::create(&dir, files)?;
+        tally_cli_support::bundle::create(&dir, files)?;
         let (version, dir_text, file) = (bundle.version(), shell_quote(&dir), shell_quote(&out));
         let text = format!(
             "wrote version {version} to {file}, and its files to {dir_text}\n{lines}\n\

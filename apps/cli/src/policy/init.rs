@@ -1,10 +1,10 @@
 //! `tally policy init`
 
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::Path;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_policy::EXAMPLE;
 
 pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {

@@ -1,11 +1,10 @@
 //! `tally policy limits`: the usage of each velocity limit, combined from the records of all nodes.
 
-use crate::formatting::{self, remaining_time};
-use crate::output::{CommandOutput, field};
-use crate::policy::read::now;
-use anyhow::Context as _;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tally_cli_support::clock::now;
+use tally_cli_support::formatting::{self, remaining_time};
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BucketInfo, Client, Exit, LimitInfo, LimitsInfo, together};
 use tally_domain::UnixMillis;
 
@@ -43,17 +42,6 @@ fn empty_message(bundle_has_limits: bool) -> &'static str {
     } else {
         "the bundle has no limits"
     }
-}
-
-/// Returns the remaining budget, in whole units, of the limit bucket for `value`.
-pub async fn remaining(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
-    let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
-    let responses = join_all(clients.map(async |one| one.limits().await)).await;
-    let limits = together(&responses.into_iter().collect::<Result<Vec<_>, _>>()?);
-    let limit = limits.iter().find(|limit| limit.id.as_str() == id).context("there is no such limit")?;
-    let is_match = |bucket: &&BucketInfo| bucket.by.iter().any(|(_, counted)| counted.eq_ignore_ascii_case(value));
-    let used = limit.lines.iter().find(is_match).map_or(0, BucketInfo::used);
-    Ok(units(limit, limit.max.saturating_sub(used)))
 }
 
 fn record(limit: &LimitInfo, now: UnixMillis) -> String {

@@ -1,13 +1,13 @@
 //! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
 
-use super::read;
-use crate::formatting::utc;
 use crate::freeze::{delivery_lines, names};
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, field};
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::path::Path;
+use tally_cli_support::bundle::read;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
 };

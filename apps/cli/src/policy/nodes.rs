@@ -2,22 +2,19 @@
 
 use super::diff;
 use crate::enrolment::{Enrolment, Entry};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError, field};
-use crate::{bundle, disk};
-use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use tally_cli_support::bundle;
+use tally_cli_support::bundle::membership::{edit_files, save};
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_domain::quorum::{
     BadRosterChange, RosterChange, Tolerance, consents, quorum_without, survives_a_loss, sync_sources,
 };
 use tally_domain::roster::{Roster, RosterNode};
 use tally_domain::{KeyName, NodeName};
-use tally_policy::{BundleVerifyError, Files, node_change, with_nodes_and_voting};
-
-const ROSTER: &str = "roster.toml";
-const HEADER: &str = "bundle.toml";
+use tally_policy::{BundleVerifyError, node_change};
 
 /// `tally policy nodes`
 #[derive(Debug, clap::Args)]
@@ -156,31 +153,6 @@ fn node_from_enrolment(roster: &Roster, path: &Path) -> anyhow::Result<RosterNod
         node.next_tls_spki_sha256 = Some(new.tls_spki_sha256);
     }
     Ok(node)
-}
-
-/// Returns the bundle's files with a new version and node list.
-pub fn edit_files(
-    mut files: Files,
-    version: u64,
-    nodes: &[RosterNode],
-    voting: Option<Tolerance>,
-    keys_lost: &[KeyName],
-) -> anyhow::Result<Files> {
-    #[derive(serde::Deserialize)]
-    struct Header {
-        version: toml::Spanned<u64>,
-    }
-    let mut take = |name| String::from_utf8(files.remove(name).unwrap_or_default());
-    let (roster, mut header) = (take(ROSTER)?, take(HEADER)?);
-    header.replace_range(toml::from_str::<Header>(&header)?.version.span(), &version.to_string());
-    files.insert(ROSTER.into(), with_nodes_and_voting(&roster, nodes, voting, keys_lost)?.into());
-    files.insert(HEADER.into(), header.into());
-    Ok(files)
-}
-
-/// Writes the files that [`edit_files`] changes. The version goes first: raising it twice does no harm.
-pub fn save(dir: &Path, files: &Files) -> anyhow::Result<()> {
-    [HEADER, ROSTER].into_iter().try_for_each(|name| disk::replace(&dir.join(name), files.get(name).context(name)?))
 }
 
 /// Lists the votes and operator actions that a membership change needs, as text lines and as JSON.

@@ -6,14 +6,15 @@
 
 mod solver;
 
-use super::{advice, read};
-use crate::output::{CommandOutput, Progress, field};
+use super::advice;
 use anyhow::{Context as _, bail};
 use cedar_policy::{Policy, PolicyId, PolicySet};
 use serde_json::{Value, json};
 use solver::{Counterexample, Prover};
 use std::path::Path;
 use std::str::FromStr as _;
+use tally_cli_support::bundle::read;
+use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_client::Exit;
 use tally_policy::{Bundle, Effect, Quorum, Rule};
 

@@ -1,10 +1,11 @@
 //! `tally policy show`
 
-use super::{check, diff, read};
-use crate::formatting::utc;
-use crate::output::{CommandOutput, field};
+use super::{check, diff};
 use serde_json::{Value, json};
 use std::path::Path;
+use tally_cli_support::bundle::read;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_policy::{Admins, Header, SignedBundle, span_words};
 
 pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<CommandOutput> {

@@ -1,14 +1,16 @@
 //! `tally policy sign`: several admins sign one bundle, one after the other.
 
-use super::{diff, read, show};
-use crate::bundle;
-use crate::output::{CommandOutput, UsageError, field};
-use crate::profile::ProfileArg;
+use super::{diff, show};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use tally_cli_support::bundle;
+use tally_cli_support::bundle::read;
+use tally_cli_support::clock;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_domain::dsse::SigningKey;
 use tally_domain::{Edition, NodeName};
 use tally_policy::{Admins, Bundle, Files, SignedBundle, VALIDITY_MAX_MS, Validity};
@@ -76,7 +78,7 @@ impl Sign {
     fn load_or_pack(&self, files: &Files, previous: Option<&Bundle>) -> anyhow::Result<SignedBundle> {
         let existing = self.out.as_deref().filter(|out| out.exists());
         let Some(out) = existing else {
-            let not_before = read::now().minus(CLOCK_SKEW_MS);
+            let not_before = clock::now().minus(CLOCK_SKEW_MS);
             let validity = Validity { not_before, not_after: not_before.plus(self.days.saturating_mul(DAY_MS)) };
             return Ok(SignedBundle::pack(files, previous, validity)?);
         };

@@ -1,17 +1,18 @@
 //! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
 use super::evaluation::{self, UsageTime, charge, charge_json};
-use super::read;
-use crate::bundle;
-use crate::formatting::utc;
-use crate::input;
-use crate::output::{CommandOutput, Progress, UsageError, field};
-use crate::profile::ProfileArg;
 use crate::risk_provider::RiskProviderArgs;
 use crate::sign::Content;
 use crate::sign::wallet::WalletOptions;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use tally_cli_support::bundle;
+use tally_cli_support::bundle::read;
+use tally_cli_support::clock;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, Exit, ReplayedChange, SignedIntent};
 use tally_domain::time::parse_duration;
 use tally_domain::{DerivationPath, KeyName, Reason};
@@ -68,7 +69,7 @@ pub async fn simulate_intent(
         "needs-approval" => Exit::NeedsApproval,
         _ => evaluation.reason.as_deref().and_then(Reason::parse).map_or(Exit::Denied, Exit::of),
     };
-    let mut lines = evaluation::lines(&evaluation, UsageTime::Now(read::now()));
+    let mut lines = evaluation::lines(&evaluation, UsageTime::Now(clock::now()));
     lines.extend((!evaluation.charges.is_empty()).then(|| LIMITS_NOTE.to_owned()));
     Ok((exit, lines, evaluation::to_json(&evaluation)))
 }
@@ -78,7 +79,7 @@ fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
     if !path.is_dir() {
         return Ok(read::signed(path)?.to_bytes());
     }
-    let not_before = read::now();
+    let not_before = clock::now();
     let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
     let packed = SignedBundle::pack(&bundle::files(path)?, None, validity);
     Ok(packed.map_err(|e| anyhow::anyhow!("{}/{e}", path.display()))?.to_bytes())
@@ -88,7 +89,7 @@ fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
 pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::Result<CommandOutput> {
     let span =
         parse_duration(since).ok_or_else(|| UsageError("--since must be a duration such as 24h or 30d".into()))?;
-    let since = read::now().minus(u64::from(span) * 1_000);
+    let since = clock::now().minus(u64::from(span) * 1_000);
     let client = profile.client()?;
     let mut changes = Vec::new();
     let progress = Progress::start("replaying", None);

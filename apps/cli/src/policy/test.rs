@@ -1,9 +1,9 @@
 //! `tally policy test`
 
-use crate::bundle;
-use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
+use tally_cli_support::bundle;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::Exit;
 use tally_policy::{Case, CaseReport, Threshold, untested_thresholds};
 

@@ -4,11 +4,11 @@
 mod hsm_backups;
 
 use super::status;
-use crate::output::{CommandOutput, field};
 use anyhow::{Context as _, ensure};
 use hsm_backups::HsmBackups;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BackupsInfo, Client, KeyBacking};
 use tally_domain::NodeName;
 use tally_medium::BackupDir;

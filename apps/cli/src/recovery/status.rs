@@ -1,8 +1,8 @@
 //! `tally recovery status`: prints one block for each node.
 
-use crate::output::{CommandOutput, field};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BackupItem, BackupsInfo, Client, ClientError, Exit, OldBackup};
 use tally_domain::UnixMillis;
 use tally_domain::time::format_duration;

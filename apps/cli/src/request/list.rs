@@ -1,10 +1,10 @@
 //! `tally request list`: the newest requests, or those that a filter finds.
 
 use super::{line, to_json_with};
-use crate::formatting::utc;
-use crate::output::{CommandOutput, Printer, UsageError};
-use crate::policy::now;
 use serde_json::{Value, json};
+use tally_cli_support::clock::now;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
 use tally_domain::UnixMillis;
 use tally_domain::time::parse_duration;

@@ -1,11 +1,11 @@
 //! `tally request watch`: selects the node to watch, and resumes after it has been unreachable.
 
 use super::{line, to_json};
-use crate::output::{CommandOutput, Printer, UsageError};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{Client, ClientError, Exit, RequestUpdate};
 
 /// The delay before retrying an unreachable node.

@@ -2,18 +2,16 @@
 
 use super::Address;
 use crate::cert::holder::{PROFILE, ProfileToml, read_settings};
-use crate::cert::pem;
-use crate::disk::{self, Mode};
 use crate::enrolment::{Enrolment, Entry};
-use crate::keyfile::{self, Scheme};
-use crate::output::{CommandOutput, UsageError};
 use std::path::{Path, PathBuf};
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::keyfile::{self, Scheme};
+use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::pem;
+use tally_cli_support::profile::{self, INTENT_KEY, TLS_KEY};
 use tally_client::ENDPOINTS_MAX;
 use tally_domain::roster::RosterClient;
 use tally_domain::{ClientId, ClusterId, Tenant};
-
-const TLS_KEY: &str = "client.key";
-const INTENT_KEY: &str = "intent.key";
 
 /// `tally client ...`
 #[derive(Debug, clap::Subcommand)]
@@ -71,20 +69,11 @@ impl Init {
         super::prepare(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
         keyfile::create(&dir.join(INTENT_KEY), scheme)?;
         pem::create_key(&dir.join(TLS_KEY))?;
-        let text = profile([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");
+        let text = profile::to_toml([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");
         disk::create(&dir.join(PROFILE), text, Mode::Public)?;
         write_enrolment(&dir)?;
         super::first_request(&dir)
     }
-}
-
-/// The text of `profile.toml`.
-pub fn profile([tenant, id, cluster]: [&str; 3], addresses: &[impl std::fmt::Display], ca: &str) -> String {
-    let endpoints: Vec<_> = addresses.iter().map(|address| format!("https://{address}")).collect();
-    format!(
-        "tenant = \"{tenant}\"\nclient = \"{id}\"\ncluster = \"{cluster}\"\nendpoints = {endpoints:?}\nca = \"{ca}\"\n\
-         cert = \"client.pem\"\nkey = \"{TLS_KEY}\"\nintent_key = \"{INTENT_KEY}\"\n"
-    )
 }
 
 fn write_enrolment(dir: &Path) -> anyhow::Result<CommandOutput> {

@@ -2,15 +2,14 @@
 
 use super::Address;
 use crate::cert::holder::{CONFIG, NodeToml, read_settings};
-use crate::cert::pem;
-use crate::disk::{self, Mode};
 use crate::enrolment::{Enrolment, Entry};
-use crate::output::CommandOutput;
-use crate::programs;
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::output::CommandOutput;
+use tally_cli_support::pem;
+use tally_cli_support::programs::{self, identity};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{ClusterId, NodeName};
@@ -154,23 +153,6 @@ impl Machine {
         };
         super::write_enrolment(&self.dir, &Enrolment { cluster: config.cluster, entry: Entry::Node(node) })
     }
-}
-
-/// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
-pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
-    #[derive(serde::Deserialize)]
-    struct InitOutput {
-        identity: String,
-    }
-    let run = Command::new(tallyd).arg("--config").arg(config).arg("--init").output();
-    let output = run.with_context(|| format!("cannot run {}", tallyd.display()))?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        bail!("{} --init failed for {}: {}", tallyd.display(), config.display(), why.trim());
-    }
-    let message = || format!("{} --init printed no identity", tallyd.display());
-    let response: InitOutput = serde_json::from_slice(&output.stdout).with_context(message)?;
-    VerifyingKey::parse(&response.identity).with_context(message)
 }
 
 fn absolute(path: &Path) -> anyhow::Result<toml::Value> {

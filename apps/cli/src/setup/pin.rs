@@ -2,12 +2,14 @@
 
 use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError};
-use crate::{disk, input, policy};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_cli_support::bundle::read;
+use tally_cli_support::clock;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError};
+use tally_cli_support::{disk, input};
 use tally_domain::Digest;
 use tally_domain::roster::Roster;
 use tally_policy::Trust;
@@ -30,12 +32,12 @@ impl Pin {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let (file, bundle_path) = (self.dir.join(CONFIG), self.bundle.display());
         let config: NodeToml = read_settings(&file)?;
-        let signed = policy::load(&self.bundle)?.signed;
+        let signed = read::load(&self.bundle)?.signed;
         let signed = signed.ok_or_else(|| {
             UsageError(format!("{bundle_path} is a directory; pass the signed bundle written by `tally policy sign`"))
         })?;
         let bundle = signed
-            .verify(Trust::Pinned(self.digest), policy::now())
+            .verify(Trust::Pinned(self.digest), clock::now())
             .with_context(|| format!("cannot pin {bundle_path}"))?;
         if !lists_node(bundle.roster(), &Enrolment::read(&self.dir.join(ENROLMENT_FILE))?) {
             let message = format!(

@@ -1,8 +1,8 @@
 //! Reads raw digests: one from the command line, or a list from a file with one on each line.
 
-use crate::input;
-use crate::output::UsageError;
 use std::path::Path;
+use tally_cli_support::input;
+use tally_cli_support::output::UsageError;
 use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
 use tally_domain::{DerivationPath, Digest, text};
 

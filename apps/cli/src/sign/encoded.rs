@@ -1,14 +1,14 @@
 //! Reads PSBTs and Solana transactions in binary, Base64, hex or Base58. The text may be on one line, wrapped, or
 //! inside a wallet's JSON response.
 
-use crate::input;
-use crate::output::UsageError;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde_json::Value;
 use std::path::Path;
 use tally_chains::bitcoin::PSBT_MAX_BYTES;
 use tally_chains::solana;
+use tally_cli_support::input;
+use tally_cli_support::output::UsageError;
 use tally_domain::text;
 
 /// The maximum file size. It fits the largest PSBT as line-wrapped hex in UTF-16.

@@ -1,9 +1,9 @@
 //! Reads a payment file to sign. For one that is too large, the error says how many of its transfers fit.
 
-use crate::input;
-use crate::output::UsageError;
 use std::path::Path;
 use tally_chains::iso20022::{FILE_MAX_BYTES, TRANSFERS_MAX};
+use tally_cli_support::input;
+use tally_cli_support::output::UsageError;
 
 /// The end of a transfer's start tag and end tag, whatever its prefix.
 const TRANSFER: &str = "CdtTrfTxInf>";

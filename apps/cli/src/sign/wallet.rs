@@ -1,8 +1,6 @@
 //! Builds Bitcoin and Solana signing requests, and formats their results.
 
 use super::encoded::{self, Encoding};
-use crate::input;
-use crate::output::{UsageError, field};
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -10,6 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 use tally_chains::bitcoin::{AddressType, address, replacing};
 use tally_chains::{Wallet, solana};
+use tally_cli_support::input;
+use tally_cli_support::output::{UsageError, field};
 use tally_client::{Client, RequestParams, RequestState, Signed};
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Intent, KeyName, Network, RequestId, WalletKind};
@@ -182,7 +182,8 @@ pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (Strin
 /// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
-    let key = crate::crosscheck::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
+    let key =
+        tally_cli_support::crosscheck::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
     Ok(Some(match kind {
         WalletKind::Psbt | WalletKind::SolanaTransaction => return Ok(None),
         WalletKind::SolanaMessage => solana::address(&key),

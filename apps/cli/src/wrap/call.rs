@@ -1,11 +1,11 @@
 //! `tally wrap generate|wrap|unwrap|rewrap`
 
 use super::{show, text};
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Printer, UsageError};
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KekNumber, KeyName, RequestId, SecretBytes};
 

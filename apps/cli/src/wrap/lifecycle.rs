@@ -1,11 +1,11 @@
 //! `tally wrap create|rotate|disable|enable|destroy|cancel`
 
 use super::show;
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, UsageError};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Progress, UsageError};
 use tally_client::{Client, KekVersionInfo, RequestParams};
 use tally_domain::time::parse_duration;
 use tally_domain::{KekChange, KekNumber, KeyName, NodeName, RequestId, UnixMillis};

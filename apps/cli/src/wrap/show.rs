@@ -1,10 +1,10 @@
 //! Formats KEKs and the results of their operations, as text and as JSON.
 
 use super::text;
-use crate::formatting::utc;
-use crate::output::{CommandOutput, field};
 use serde_json::{Value, json};
 use std::path::Path;
+use tally_cli_support::formatting::utc;
+use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SignedIntent, Unwrapped, Wrapped, WrappedBy};
 use tally_domain::{KeyName, UnixMillis};
 

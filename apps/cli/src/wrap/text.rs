@@ -1,12 +1,12 @@
 //! Encodes wrapped data as one line of text that is easy to pipe, paste and search. Plaintext is written only to a
 //! private file or, on request, to standard output.
 
-use crate::input;
-use crate::output::{Printer, UsageError};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use tally_cli_support::input;
+use tally_cli_support::output::{Printer, UsageError};
 use tally_domain::SecretBytes;
 
 /// The prefix of wrapped data in text form.

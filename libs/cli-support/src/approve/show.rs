@@ -1,8 +1,8 @@
 //! Formats requests that are pending approval.
 
+use crate::clock::now;
 use crate::formatting::{remaining_time, utc};
 use crate::output::{CommandOutput, Printer, field};
-use crate::policy::now;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub struct Approvals {
 impl Approvals {
     /// Lists the requests known to any endpoint. JSON output also includes each request's summary and approvers.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
-        let now = crate::policy::now();
+        let now = crate::clock::now();
         let (mut listed, finished): (Vec<_>, Vec<_>) =
             all_requests(client, self.all).await?.into_iter().partition(|p| is_pending(p, now));
         let omitted = if self.all { 0 } else { finished.len() };

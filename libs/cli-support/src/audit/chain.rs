@@ -1,6 +1,6 @@
 //! Verifies the chain of signed bundles in exported logs, each against its predecessor.
 
-use crate::policy::LoadedBundle;
+use crate::bundle::read::LoadedBundle;
 use std::collections::BTreeMap;
 use tally_audit::verify::{BundleFacts, Bundles, ExportedLog, envelopes};
 use tally_domain::activation::BundleName;

@@ -3,14 +3,16 @@
 use crate::bundle;
 use crate::input;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::UnixMillis;
 use tally_policy::{Bundle, Files, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
 
 /// A bundle, its files, and the envelope where it has one.
 pub struct LoadedBundle {
+    /// The parsed bundle.
     pub bundle: Bundle,
+    /// The files that it was parsed from.
     pub files: Files,
+    /// The envelope, unless the bundle was read from a directory.
     pub signed: Option<SignedBundle>,
 }
 
@@ -37,10 +39,4 @@ pub fn from_bytes(bytes: &[u8], name: &str) -> anyhow::Result<LoadedBundle> {
 pub fn signed(path: &Path) -> anyhow::Result<SignedBundle> {
     let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
     SignedBundle::from_bytes(&bytes).map_err(|e| anyhow::anyhow!("{}: {e}", path.display()))
-}
-
-/// This machine's clock.
-pub fn now() -> UnixMillis {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

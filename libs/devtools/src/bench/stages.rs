@@ -1,9 +1,9 @@
 //! The time spent in each stage of signing, as measured by the nodes.
 
-use crate::output::field;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tally_cli_support::output::field;
 use tally_client::Client;
 
 /// Stages in the order in which a signature goes through them; other stages come last.

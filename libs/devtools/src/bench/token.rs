@@ -1,11 +1,11 @@
 //! `tally bench token`
 
 use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
-use crate::output::{CommandOutput, Progress, field};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_client::{BoundCard, CardRow, Client, MESSAGE_ROWS_MAX, RequestParams};
 use tally_domain::token::CardToken as TokenText;
 use tally_domain::{KeyName, SecretBytes};

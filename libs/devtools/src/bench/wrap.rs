@@ -1,9 +1,9 @@
 //! `tally bench wrap`
 
 use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
-use crate::output::CommandOutput;
 use serde_json::json;
 use std::sync::Arc;
+use tally_cli_support::output::CommandOutput;
 use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KeyName, SecretBytes};
 

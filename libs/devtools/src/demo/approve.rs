@@ -2,10 +2,10 @@
 
 use super::sign;
 use super::tour::{StepReport, Tour};
-use crate::approve::decide;
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use tally_cli_support::approve::decide;
 use tally_client::{Client, ClientError, Refused, RequestParams, RequestState, Signed, SignedIntent};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};

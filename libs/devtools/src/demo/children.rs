@@ -1,9 +1,9 @@
 //! Demo step: derived keys, for Ed25519 and for Taproot outputs.
 
 use super::tour::{StepReport, Tour, create};
-use crate::crosscheck;
 use anyhow::{Context as _, ensure};
 use tally_chains::{BitcoinNetwork, taproot_address};
+use tally_cli_support::crosscheck;
 use tally_client::{Client, KeyBacking, RequestParams};
 use tally_domain::{DerivationPath, KeyName, Purpose, Scheme};
 

@@ -2,9 +2,9 @@
 
 use super::tour::{StepReport, Tour};
 use super::{approve, sign};
-use crate::approve::decide;
 use crate::dev::console::first_url;
 use anyhow::{Context as _, ensure};
+use tally_cli_support::approve::decide;
 use tally_client::{APPROVAL_TIME_MAX_MS, RequestParams};
 use tally_domain::approval::Verdict;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

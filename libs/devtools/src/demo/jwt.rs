@@ -1,13 +1,13 @@
 //! Demo step: signing with an HSM key.
 
 use super::tour::{StepReport, Tour};
-use crate::key;
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tally_cli_support::public_key;
 use tally_client::{KeyBacking, KeyInfo, RequestParams};
 use tally_domain::{HsmKeySpec, HsmScheme, KeyName, Purpose};
 
@@ -57,7 +57,7 @@ pub fn sign_params(message: &[u8]) -> anyhow::Result<RequestParams> {
 /// Returns the JWT's claims if the `jsonwebtoken` crate verifies it with the exported key.
 fn verify_jwt(key: &KeyInfo, token: &str) -> anyhow::Result<Value> {
     let public = key.to_public_key().context("cannot parse the public key")?;
-    let jwk: Jwk = serde_json::from_value(key::jwk(key, &public))?;
+    let jwk: Jwk = serde_json::from_value(public_key::jwk(key, &public))?;
     let read = jsonwebtoken::decode::<Value>(token, &DecodingKey::from_jwk(&jwk)?, &Validation::new(Algorithm::ES256));
     Ok(read.context("the jsonwebtoken crate rejects the JWT")?.claims)
 }

@@ -4,10 +4,12 @@ use super::sign;
 use super::tour::{StepReport, Tour};
 use crate::dev::files::{SECOND_VENDOR, VENDOR_DAILY_LIMIT};
 use crate::dev::init::SIGNERS;
-use crate::{crosscheck, policy};
 use anyhow::{Context as _, bail, ensure};
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use tally_client::{Client, ClientError, RequestParams};
+use tally_cli_support::crosscheck;
+use tally_cli_support::formatting::units;
+use tally_client::{BucketInfo, Client, ClientError, RequestParams, together};
 use tally_domain::Reason;
 use tokio::task::JoinSet;
 
@@ -47,7 +49,7 @@ pub async fn run(tour: &Tour) -> StepReport {
         ),
         format!("{times} refused: RESOURCE_EXHAUSTED {}, limit {limit}", Reason::VelocityLimit.as_str()),
     ];
-    let remaining = policy::limits_left(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
+    let remaining = remaining_budget(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
     ensure!(remaining == "0", "{remaining} USDC are shown to be left");
     lines.push(
         "`tally policy limits` shows no budget left for this vendor, and the remaining budget for the other".into(),
@@ -73,4 +75,15 @@ async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Re
         }
     }
     bail!("a transfer was neither signed nor refused in {TRIES_MAX} tries")
+}
+
+/// Returns the remaining budget, in whole units, of the limit bucket for `value`.
+async fn remaining_budget(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
+    let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
+    let responses = join_all(clients.map(async |one| one.limits().await)).await;
+    let limits = together(&responses.into_iter().collect::<Result<Vec<_>, _>>()?);
+    let limit = limits.iter().find(|limit| limit.id.as_str() == id).context("there is no such limit")?;
+    let is_match = |bucket: &&BucketInfo| bucket.by.iter().any(|(_, counted)| counted.eq_ignore_ascii_case(value));
+    let used = limit.lines.iter().find(is_match).map_or(0, BucketInfo::used);
+    Ok(units(limit.decimals, limit.max.saturating_sub(used)))
 }

@@ -1,12 +1,12 @@
 //! Demo step: exporting the audit logs and verifying them offline.
 
 use super::tour::{StepReport, Tour};
-use crate::audit::{self, Coverage};
-use crate::policy;
 use anyhow::{Context as _, bail, ensure};
 use std::path::Path;
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE};
 use tally_audit::verify::Report;
+use tally_cli_support::audit::{self, Coverage};
+use tally_cli_support::bundle::read;
 use tally_domain::Reason;
 
 /// Exports and verifies the logs, then corrupts a copy and checks that verification detects it.
@@ -14,7 +14,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (good, bad) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
     audit::export::export(client, &good).await?;
-    let first = policy::load(&tour.dir.join("policy.bundle"))?;
+    let first = read::load(&tour.dir.join("policy.bundle"))?;
     let reports = match audit::verify(&good, &first, Coverage::All)? {
         Ok(reports) => reports,
         Err(findings) => bail!("the logs do not verify:\n{}", findings.join("\n")),

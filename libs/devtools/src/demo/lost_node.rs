@@ -2,17 +2,18 @@
 
 use super::tour::{StepReport, create};
 use super::{sign, token};
-use crate::audit::{self, Coverage};
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS};
 use crate::dev::replace::Replacement;
-use crate::{crosscheck, policy, profile, programs};
 use anyhow::{Context as _, bail, ensure};
 use std::cell::RefCell;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use tally_audit::event::{Event, EventBody};
+use tally_cli_support::audit::{self, Coverage};
+use tally_cli_support::bundle::read;
+use tally_cli_support::{crosscheck, profile, programs};
 use tally_client::{Client, KeyBacking, KeyInfo, RequestParams};
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::{Epoch, KeyName, NodeName, Purpose, Scheme};
@@ -67,8 +68,7 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     lines.push("the card that the lost machine stored is revealed again".into());
 
     audit::export::export(&client, &dir.join("logs")).await?;
-    if let Err(findings) = audit::verify(&dir.join("logs"), &policy::load(&dir.join("policy.bundle"))?, Coverage::All)?
-    {
+    if let Err(findings) = audit::verify(&dir.join("logs"), &read::load(&dir.join("policy.bundle"))?, Coverage::All)? {
         bail!("the logs do not verify:\n{}", findings.join("\n"));
     }
     lines.push("the audit logs of all three nodes verify".into());

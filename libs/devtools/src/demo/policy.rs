@@ -3,9 +3,9 @@
 use super::sign;
 use super::tour::{StepReport, Tour};
 use crate::dev::files::ADMINS;
-use crate::policy::now;
 use anyhow::{Context as _, bail, ensure};
 use std::path::Path;
+use tally_cli_support::clock::now;
 use tally_client::{Client, ClientError, RequestParams, signing_key};
 use tally_domain::{Edition, KeyName, Reason};
 use tally_policy::{SignedBundle, Trust, VALIDITY_MAX_MS, Validity};

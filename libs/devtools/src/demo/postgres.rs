@@ -1,12 +1,12 @@
 //! A PostgreSQL server for the demo, on a free local port and in a temporary directory.
 
-use crate::output::UsageError;
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use tally_cli_support::output::UsageError;
 use tempfile::TempDir;
 
 /// PostgreSQL refuses to run as root.
@@ -54,7 +54,7 @@ impl Postgres {
         let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
         getrandom::fill(&mut password).ok().context("there is no randomness")?;
         let password = hex::encode(password);
-        crate::disk::create(&file, &password, crate::disk::Mode::Secret)?;
+        tally_cli_support::disk::create(&file, &password, tally_cli_support::disk::Mode::Secret)?;
         if geteuid().is_root() {
             [dir.path(), &file]
                 .into_iter()

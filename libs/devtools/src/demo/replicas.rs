@@ -4,11 +4,11 @@
 use super::postgres::Postgres;
 use super::tour::StepReport;
 use crate::dev::cluster::{Cluster, NODE_LOG};
-use crate::disk::{self, Mode};
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use tally_cli_support::disk::{self, Mode};
 use tally_client::{Client, RequestParams};
 use tally_domain::KeyName;
 

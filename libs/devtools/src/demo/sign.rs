@@ -1,11 +1,11 @@
 //! Demo steps: permitted and denied signing requests.
 
 use super::tour::{SignedTransfer, StepReport, Tour};
-use crate::crosscheck;
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
 use crate::dev::init::SIGNERS;
 use anyhow::{bail, ensure};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
+use tally_cli_support::crosscheck;
 use tally_client::{Client, ClientError, Refused, RequestParams, Signed, SignedIntent};
 use tally_domain::facts::Amount;
 use tally_domain::{KeyName, Reason, RequestId};

@@ -2,9 +2,9 @@
 
 use super::search;
 use super::tour::{StepReport, Tour};
-use crate::domain::wait_for_rotations;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
+use tally_cli_support::rotation::wait_for_rotations;
 use tally_client::{BoundCard, Client, ClientError, RequestParams};
 use tally_domain::token::{CardToken, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, Reason, SecretBytes};

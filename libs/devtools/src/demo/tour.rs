@@ -9,10 +9,10 @@ use super::{
 };
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
-use crate::{crosscheck, profile};
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::Instant;
+use tally_cli_support::{crosscheck, profile};
 use tally_client::{Client, KeyBacking, KeyInfo, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold};
 

@@ -2,11 +2,11 @@
 
 use super::approve::{VALID_MS, approver_key, expect_pending, expect_refusal, signed};
 use super::tour::{StepReport, Tour, create};
-use crate::approve::decide;
-use crate::crosscheck;
 use crate::dev::samples::{self, Change};
-use crate::key::wallet;
 use anyhow::{Context as _, ensure};
+use tally_cli_support::approve::decide;
+use tally_cli_support::crosscheck;
+use tally_cli_support::public_key::wallet;
 use tally_client::RequestParams;
 use tally_domain::approval::Verdict;
 use tally_domain::solana::SolanaTransaction;

@@ -1,9 +1,6 @@
 //! The nodes of a development cluster as child processes.
 
 use super::pids;
-use crate::formatting::shell_quote;
-use crate::output::UsageError;
-use crate::programs;
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
@@ -12,6 +9,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::UsageError;
+use tally_cli_support::programs;
 use tally_client::Client;
 
 /// Timeout for a node to accept calls. It first opens its HSM, its database and its log.

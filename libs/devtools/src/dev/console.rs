@@ -1,12 +1,12 @@
 //! The consoles of a development cluster: one on each node, with passkeys that need no device.
 
 use super::files::APPROVERS;
-use crate::disk::make_dir;
-use crate::keyfile::{self, Scheme};
 use anyhow::Context as _;
 use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
+use tally_cli_support::disk::make_dir;
+use tally_cli_support::keyfile::{self, Scheme};
 use tally_domain::passkey::{Passkey, RelyingParty};
 use tally_policy::EnrolledPasskey;
 

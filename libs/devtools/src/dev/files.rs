@@ -7,7 +7,7 @@ use tally_chains::{erc20_transfer_input, parse_evm_address};
 use tally_domain::facts::Amount;
 use tally_domain::roster::NodeRole;
 
-pub use crate::disk::Mode;
+pub use tally_cli_support::disk::Mode;
 
 /// Name of the cluster.
 pub const CLUSTER: &str = "dev";
@@ -248,7 +248,7 @@ pub fn policy_section(digest: &str, file: &str) -> String {
 
 /// `profile.toml`
 pub fn profile(addresses: &[String]) -> String {
-    crate::setup::client::profile([TENANT, CLIENT, CLUSTER], addresses, "../ca.pem")
+    tally_cli_support::profile::to_toml([TENANT, CLIENT, CLUSTER], addresses, "../ca.pem")
 }
 
 /// `examples/usdc-<whole>.json`: a transfer to the vendor, as `tally sign --evm-tx` reads it.
@@ -273,7 +273,7 @@ pub fn usdc_transfer(whole: u64) -> anyhow::Result<String> {
 
 /// Writes a new file of text.
 pub fn write(path: &Path, text: &str, mode: Mode) -> anyhow::Result<()> {
-    crate::disk::create(path, text, mode)
+    tally_cli_support::disk::create(path, text, mode)
 }
 
 #[cfg(test)]
@@ -360,7 +360,7 @@ mod tests {
         let (bundle, client, key) = (bundle(), ClientId::parse(CLIENT).unwrap(), KeyName::parse("hot").unwrap());
         let evaluate = |whole, gas_price: &str| {
             let tx = usdc_transfer(whole).unwrap().replace("20000000000", gas_price);
-            let payload = crate::evm_tx::parse(tx.as_bytes()).unwrap();
+            let payload = tally_cli_support::evm_tx::parse(tx.as_bytes()).unwrap();
             let scheme = Scheme::EcdsaSecp256k1;
             let decoded = decode(PayloadKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();
             let request = DecisionRequest {
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn example_files_parse_as_transactions() {
-        let payload = crate::evm_tx::parse(usdc_transfer(250).unwrap().as_bytes()).unwrap();
+        let payload = tally_cli_support::evm_tx::parse(usdc_transfer(250).unwrap().as_bytes()).unwrap();
         assert_eq!(payload.chain, "eip155:1");
         // 250 USDC are 250,000,000 = 0x0ee6b280 units, at the end of the call data, before the empty access list.
         assert!(hex::encode(&payload.bytes).ends_with("0ee6b280c0"));

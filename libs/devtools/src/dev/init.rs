@@ -2,19 +2,19 @@
 
 use super::files::{self, Mode, NodeEntry};
 use super::{cluster, console, recovery, softhsm};
-use crate::bundle;
-use crate::cert::authority::{Authority, DAYS_MAX, Subject};
-use crate::cert::pem;
-use crate::disk::make_dir;
-use crate::formatting::shell_quote;
-use crate::keyfile::{self, Scheme};
-use crate::output::{CommandOutput, UsageError, field};
-use crate::policy::now;
-use crate::setup::node::identity;
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use tally_cli_support::authority::{Authority, DAYS_MAX, Subject};
+use tally_cli_support::bundle;
+use tally_cli_support::clock::now;
+use tally_cli_support::disk::make_dir;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::keyfile::{self, Scheme};
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::pem;
+use tally_cli_support::programs::identity;
 use tally_domain::dsse::SigningKey;
 use tally_domain::roster::NodeRole;
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
@@ -167,7 +167,7 @@ fn pin(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result
     let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
     let mut signed = SignedBundle::pack(&bundle::files(&dir.join("policy"))?, None, validity)?;
     admins.iter().take(2).for_each(|admin| signed.sign(admin));
-    crate::disk::create(&dir.join("policy.bundle"), signed.to_bytes(), Mode::Public)?;
+    tally_cli_support::disk::create(&dir.join("policy.bundle"), signed.to_bytes(), Mode::Public)?;
     for node in nodes {
         let config = dir.join(&node.name).join("node.toml");
         let file = std::fs::OpenOptions::new().append(true).open(&config);

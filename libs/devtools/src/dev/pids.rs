@@ -1,7 +1,5 @@
 //! Records the process ids of a directory's nodes, so that a later command can stop them.
 
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -10,6 +8,8 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, UsageError};
 
 /// `node-1 12345` on each line.
 const FILE: &str = "pids";

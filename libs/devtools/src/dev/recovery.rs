@@ -1,8 +1,8 @@
 //! The recovery key and backup directory of a development node. Both are outside the node's directory, and outlive it.
 
 use super::files::{self, Mode};
-use crate::disk::make_dir;
 use std::path::Path;
+use tally_cli_support::disk::make_dir;
 use tally_recovery::{KeyBits, PrivateKey};
 
 /// Creates `backups/NODE`, and a short recovery key in `custodians/NODE` that any two of three recovery shares unlock.
@@ -13,7 +13,7 @@ pub fn prepare(cluster: &Path, node: &str) -> anyhow::Result<()> {
     let (key, shares) = tally_recovery::split(&PrivateKey::generate(KeyBits::Development)?, 2, 3, &mut rand::rng())?;
     for share in shares {
         let file = custodians.join(format!("part-{}.txt", share.number()));
-        crate::disk::create(&file, share.to_text()?.expose(), Mode::Secret)?;
+        tally_cli_support::disk::create(&file, share.to_text()?.expose(), Mode::Secret)?;
     }
     files::write(&custodians.join("recovery-key.pem"), &key.to_pem(), Mode::Public)
 }

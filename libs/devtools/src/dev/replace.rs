@@ -4,17 +4,19 @@
 use super::cluster::Cluster;
 use super::files::{self, Mode};
 use super::{init, pids, softhsm};
-use crate::cert::authority::Authority;
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, Printer, UsageError};
-use crate::policy::{self, LoadedBundle, nodes, now};
-use crate::setup::node::identity;
-use crate::{bundle, disk, profile};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use tally_cli_support::authority::Authority;
+use tally_cli_support::bundle::membership;
+use tally_cli_support::bundle::read::{self, LoadedBundle};
+use tally_cli_support::clock::now;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError};
+use tally_cli_support::programs::identity;
+use tally_cli_support::{bundle, disk, profile};
 use tally_client::Client;
 use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
@@ -101,7 +103,7 @@ impl Replacement {
         }
         let (_, first) = others.first().context("there is no other node")?;
         let active = first.signed_policy().await?.context("the cluster's policy is not signed")?;
-        let active = policy::from_bytes(&active, "the active bundle")?;
+        let active = read::from_bytes(&active, "the active bundle")?;
         let old = active.bundle.roster().node(node).ok_or_else(unknown)?.clone();
         ensure!(survives_a_loss(active.bundle.roster()), "cannot replace the node: too few nodes would remain");
         let history = first.policy_history().await?;
@@ -160,7 +162,7 @@ impl Replacement {
         report(&format!("bundle {version} is active; the next one follows {name}/first.bundle"));
         // Do not overwrite a draft that someone is editing in the policy directory.
         if bundle::files(&dir.join("policy")).is_ok_and(|files| files == self.active.files) {
-            nodes::save(&dir.join("policy"), &signed.files()?)?;
+            membership::save(&dir.join("policy"), &signed.files()?)?;
         }
         Ok(())
     }
@@ -185,7 +187,7 @@ impl Replacement {
     fn sign(&self, new: &RosterNode) -> anyhow::Result<SignedBundle> {
         let remaining = self.active.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
         let all: Vec<_> = remaining.chain([new]).cloned().collect();
-        let files = nodes::edit_files(self.active.files.clone(), self.version, &all, None, &[])?;
+        let files = membership::edit_files(self.active.files.clone(), self.version, &all, None, &[])?;
         let not_before = now();
         let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
         let mut signed = SignedBundle::pack(&files, Some(&self.active.bundle), validity)?;

@@ -2,9 +2,6 @@
 //! by the demo, `tally bench` and `tally dev samples`.
 
 use super::files::{BITCOIN_VENDORS, Mode, SOLANA_VENDOR, USDC_MINT, USDC_UNIT};
-use crate::key::wallet;
-use crate::output::CommandOutput;
-use crate::profile::ProfileArg;
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bitcoin::bip32::{ChildNumber, KeySource};
@@ -15,6 +12,9 @@ use serde_json::json;
 use std::path::PathBuf;
 use tally_chains::bitcoin::{Account, AddressType, address};
 use tally_chains::{Wallet, solana};
+use tally_cli_support::output::CommandOutput;
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::public_key::wallet;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
 
 /// The value of each UTXO: 0.05 BTC.
@@ -51,7 +51,11 @@ impl Samples {
         std::fs::create_dir_all(&self.out).with_context(|| format!("cannot create {}", self.out.display()))?;
         let mut paths = Vec::new();
         for (name, bytes) in files {
-            crate::disk::create(&self.out.join(name), format!("{}\n", BASE64_STANDARD.encode(bytes)), Mode::Public)?;
+            tally_cli_support::disk::create(
+                &self.out.join(name),
+                format!("{}\n", BASE64_STANDARD.encode(bytes)),
+                Mode::Public,
+            )?;
             paths.push(self.out.join(name).display().to_string());
         }
         Ok(CommandOutput::success(paths.join("\n"), json!({ "files": paths })))

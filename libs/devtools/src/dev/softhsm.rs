@@ -1,9 +1,9 @@
 //! SoftHSM tokens: one for each node, in its own directory.
 
-use crate::output::UsageError;
 use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use tally_cli_support::output::UsageError;
 use zeroize::Zeroizing;
 
 /// The advice when SoftHSM is not installed.

@@ -2,14 +2,14 @@
 
 use super::cluster::Cluster;
 use super::{console, pids};
-use crate::formatting::shell_quote;
-use crate::output::{CommandOutput, Printer, Progress};
-use crate::profile;
 use anyhow::Context as _;
 use serde_json::json;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, Printer, Progress};
+use tally_cli_support::profile;
 use tally_client::{Client, Exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

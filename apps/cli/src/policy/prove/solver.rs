@@ -1,10 +1,10 @@
 //! Queries the solver for each kind of request in turn.
 
-use crate::output::UsageError;
 use anyhow::{Context as _, bail};
 use cedar_policy::{Authorizer, Decision, Policy, PolicySet, RequestEnv, Schema};
 use cedar_policy_symcc::solver::LocalSolver;
 use cedar_policy_symcc::{CedarSymCompiler, CompiledPolicy, CompiledPolicySet, Env};
+use tally_cli_support::output::UsageError;
 use tally_policy::Bundle;
 
 /// The time limit for one query. Queries about typical rules take milliseconds.

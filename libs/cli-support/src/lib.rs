@@ -1,0 +1,24 @@
+//! Code that `tally` shares with its development tools and the card import.
+//!
+//! Does: reads input, prints output, and handles the files of keys, TLS certificates and policy bundles. Submits
+//! approvals, and verifies signatures and audit logs.
+//!
+//! Does not: run in a node, or offer a stable API. Applications use `tally-client`.
+
+pub mod approve;
+pub mod audit;
+pub mod authority;
+pub mod bundle;
+pub mod clock;
+pub mod crosscheck;
+pub mod disk;
+pub mod evm_tx;
+pub mod formatting;
+pub mod input;
+pub mod keyfile;
+pub mod output;
+pub mod pem;
+pub mod profile;
+pub mod programs;
+pub mod public_key;
+pub mod rotation;

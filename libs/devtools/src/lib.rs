@@ -1,0 +1,9 @@
+//! The development tools of `tally`.
+//!
+//! Does: creates and runs clusters on one machine, runs the demo, and measures throughput and latency.
+//!
+//! Does not: set up production nodes.
+
+pub mod bench;
+pub mod demo;
+pub mod dev;
