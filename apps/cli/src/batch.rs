@@ -59,8 +59,7 @@ impl Batch {
         let work = async {
             let expired = sign(&client, &intents, resumed, &mut outcomes).await;
             // These intents expired without a result, and no node accepts them any more.
-            let renewed: Vec<_> = expired.iter().filter_map(|at| requests.get(*at).cloned()).collect();
-            let renewed = renewed.into_iter().map(|params| client.seal(params)).collect::<Result<Vec<_>, _>>()?;
+            let renewed = store.renew(client.profile(), &requests, intents, &expired)?;
             outcomes.replace(&expired, &renewed);
             let indices = &expired;
             let each = |nth: usize, outcome| {
@@ -69,7 +68,7 @@ impl Batch {
                 }
             };
             client.batch_sign_each(&renewed, each).await;
-            Ok::<_, ClientError>(())
+            anyhow::Ok(())
         };
         let interrupted = tokio::select! {
             biased;

@@ -1,10 +1,12 @@
 //! Stores the signed intents of a batch until all have a result. Rerunning an interrupted command sends the same
 //! requests, so that nothing is signed or counted twice.
 
+use anyhow::Context as _;
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tally_cli_support::{disk, input};
 use tally_client::{ClientError, Profile, RequestParams, SignedIntent};
 use tally_domain::Digest;
 
@@ -46,6 +48,27 @@ impl BatchStore {
         Ok((intents, false))
     }
 
+    /// Signs new intents for the requests at the `expired` indices, and returns them in that order. Fails unless they
+    /// are stored: the next run would otherwise find the expired intents, and have the same transactions signed again.
+    pub fn renew(
+        &self,
+        profile: &Profile,
+        requests: &[RequestParams],
+        mut intents: Vec<SignedIntent>,
+        expired: &[usize],
+    ) -> anyhow::Result<Vec<SignedIntent>> {
+        let mut renewed = Vec::new();
+        for at in expired {
+            let (params, intent) = requests.get(*at).zip(intents.get_mut(*at)).context("the batch has no such line")?;
+            *intent = params.clone().seal(profile)?;
+            renewed.push(intent.clone());
+        }
+        if !renewed.is_empty() {
+            disk::replace(&self.0, encode(&intents))?;
+        }
+        Ok(renewed)
+    }
+
     /// Deletes the file once every intent has a result.
     pub fn remove(&self) {
         // A leftover file only makes a rerun return the same signatures.
@@ -54,17 +77,16 @@ impl BatchStore {
 
     /// Reads one hex-encoded intent per line.
     fn read(&self, profile: &Profile) -> Option<Vec<SignedIntent>> {
-        let text = String::from_utf8(tally_cli_support::input::file(&self.0, FILE_MAX_BYTES).ok()?).ok()?;
+        let text = String::from_utf8(input::file(&self.0, FILE_MAX_BYTES).ok()?).ok()?;
         text.lines().map(|line| SignedIntent::from_bytes(&hex::decode(line).ok()?, profile).ok()).collect()
     }
 
     fn write(&self, intents: &[SignedIntent]) -> std::io::Result<()> {
-        let text: String = intents.iter().map(|intent| hex::encode(intent.to_bytes()) + "\n").collect();
         if let Some(dir) = self.0.parent() {
             std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         }
         let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&self.0)?;
-        file.write_all(text.as_bytes())?;
+        file.write_all(encode(intents).as_bytes())?;
         file.sync_all()
     }
 
@@ -80,6 +102,10 @@ impl BatchStore {
     }
 }
 
+fn encode(intents: &[SignedIntent]) -> String {
+    intents.iter().map(|intent| hex::encode(intent.to_bytes()) + "\n").collect()
+}
+
 fn intents_match(stored: &[SignedIntent], requests: &[RequestParams]) -> bool {
     stored.len() == requests.len() && requests.iter().zip(stored).all(|(params, intent)| params.is_asked_by(intent))
 }
@@ -90,6 +116,26 @@ mod tests {
     use crate::intents::tests::profile;
     use std::os::unix::fs::PermissionsExt as _;
     use tally_domain::KeyName;
+
+    #[test]
+    fn renewed_intents_are_resumed_after_a_second_interruption() {
+        let dir = tempfile::tempdir().unwrap();
+        let profile = profile(dir.path());
+        let requests = [1, 2, 3].map(|byte| RequestParams::sign_message(KeyName::parse("fast").unwrap(), vec![byte]));
+        let store = BatchStore::for_command(&dir.path().join("profile.toml"), &[b"fast"]);
+        let ids = |intents: &[SignedIntent]| intents.iter().map(SignedIntent::request_id).collect::<Vec<_>>();
+        let (intents, _) = store.load_or_sign(&profile, &requests).unwrap();
+        let first = ids(&intents);
+        let renewed = ids(&store.renew(&profile, &requests, intents, &[2, 0]).unwrap());
+        assert!(renewed.iter().all(|id| !first.contains(id)));
+        let (intents, resumed) = store.load_or_sign(&profile, &requests).unwrap();
+        assert_eq!((ids(&intents), resumed), (vec![renewed[1], first[1], renewed[0]], true));
+        assert_eq!(std::fs::metadata(&store.0).unwrap().permissions().mode() & 0o777, 0o600);
+
+        store.remove();
+        std::fs::create_dir(&store.0).unwrap();
+        assert!(store.renew(&profile, &requests, intents, &[1]).is_err(), "an intent must be stored before it is sent");
+    }
 
     #[test]
     fn only_the_same_batch_resumes_the_requests_of_an_interrupted_batch() {
