@@ -18,11 +18,12 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
         std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    let dir = shell_quote(dir);
+    let quoted = shell_quote(dir);
     let text = format!(
-        "wrote an example bundle to {dir}\n\
-         Put your own nodes, clients, approvers and admins into roster.toml and groups.toml.\nThe example's private keys are publicly known. Then: tally policy check {dir}; tally policy test {dir}"
+        "wrote an example bundle to {quoted}\n\
+         Put your own nodes, clients, approvers and admins into roster.toml and groups.toml.\n\
+         The example's private keys are publicly known. Then: tally policy check {quoted}; tally policy test {quoted}"
     );
     let files: Vec<_> = EXAMPLE.iter().map(|(path, _)| path).collect();
-    Ok(CommandOutput::success(text, json!({ "dir": dir, "files": files })))
+    Ok(CommandOutput::success(text, json!({ "dir": dir.to_string_lossy(), "files": files })))
 }

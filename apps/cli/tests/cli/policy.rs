@@ -316,3 +316,10 @@ fn missing_solver_is_reported_with_install_instructions() {
     let silent = run_result(world.command(&args).env("CVC5", "/bin/true").output().unwrap());
     assert!(silent.code == 1 && silent.stderr.contains("cvc5 returned no result"), "{}", silent.stderr);
 }
+
+#[test]
+fn init_quotes_the_directory_only_in_text_output() {
+    let world = TestEnv::new(Stub::Exits);
+    assert_eq!(world.tally(&["policy", "init", "my policy", "--json"]).json()["dir"], "my policy");
+    assert!(world.tally(&["policy", "init", "my draft"]).stdout.contains("tally policy check 'my draft'"));
+}
