@@ -79,7 +79,7 @@ pub struct Create {
     #[arg(long, value_name = "N")]
     uses: Option<NonZeroU32>,
     /// The lifetime of a token, such as 15m, 24h or 30d. By default, tokens do not expire.
-    #[arg(long, value_name = "SPAN", value_parser = span)]
+    #[arg(long = "lifetime", alias = "life", value_name = "DURATION", value_parser = span)]
     life: Option<NonZeroU32>,
     /// Accept only cards of this brand, such as visa. May be repeated.
     #[arg(long = "brand", value_parser = brand, value_name = "BRAND")]
@@ -355,5 +355,6 @@ fn parse_rotated_key(word: &str) -> Result<RotatedKey, String> {
 
 fn span(text: &str) -> Result<NonZeroU32, String> {
     let seconds = parse_duration(text).ok_or("expected a duration such as 30d")?;
-    NonZeroU32::new(seconds).ok_or_else(|| format!("{}; omit --life for card tokens that never expire", BadSpec::Life))
+    NonZeroU32::new(seconds)
+        .ok_or_else(|| format!("{}; omit --lifetime for card tokens that never expire", BadSpec::Life))
 }

@@ -72,8 +72,8 @@ enum Command {
     /// Sign many EVM transactions over one stream.
     Batch(batch::Batch),
     /// Act as a risk provider, whose attestations the policy rules can read.
-    #[command(subcommand)]
-    Source(risk_provider::RiskProvider),
+    #[command(subcommand, alias = "source")]
+    RiskProvider(risk_provider::RiskProvider),
     /// Wrap and unwrap data keys with key-encryption keys (KEKs) that are held in an HSM.
     #[command(subcommand)]
     Wrap(wrap::Wrap),
@@ -158,7 +158,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,
         Command::Sign(sign) => sign.run(profile).await,
         Command::Batch(batch) => batch.run(profile, out).await,
-        Command::Source(source) => source.run(),
+        Command::RiskProvider(provider) => provider.run(),
         Command::Wrap(wrap) => wrap.run(profile, out).await,
         Command::Domain(domain) => domain.run(profile).await,
         Command::Token(token) => token.run(profile).await,

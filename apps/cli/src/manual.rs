@@ -75,6 +75,26 @@ mod tests {
         arguments::hold(crate::Args::command(), "tally.arguments");
     }
 
+    #[test]
+    fn aliases_parse_like_the_primary_names() {
+        let init = "node init d --cluster c --name n --address 127.0.0.1:1 --module m --serial 1 --pin-file p";
+        let doctor = "hsm doctor --module m --pin-file p";
+        for (line, name, alias) in [
+            (format!("{doctor} --hsm-label t --timeout 9"), "--timeout", "--patience"),
+            (format!("{doctor} --hsm-label t"), "--hsm-label", "--token"),
+            (format!("{init} --hsm-label t"), "--hsm-label", "--token"),
+            (format!("{init} --hsm-label t --hsm-profile f"), "--hsm-profile", "--token-profile"),
+            ("domain create cards --lifetime 30d".into(), "--lifetime", "--life"),
+            ("sign hot --evm-tx f --risk-provider c".into(), "--risk-provider", "--source"),
+            ("risk-provider sign risk --key k --model demo-1 --score 1".into(), "risk-provider", "source"),
+            ("node enrolment d --address 127.0.0.1:1".into(), "enrolment", "card"),
+            ("client enrolment d".into(), "enrolment", "card"),
+        ] {
+            let parse = |line: &str| crate::Args::command().no_binary_name(true).try_get_matches_from(line.split(' '));
+            assert_eq!(parse(&line).unwrap(), parse(&line.replace(name, alias)).unwrap(), "{line}");
+        }
+    }
+
     /// The gRPC codes that were wrong in 0.1.0 (`google/rpc/code.proto`). Clients do not retry after
     /// `FAILED_PRECONDITION`, and treat `DATA_LOSS` as corruption.
     const CORRECTED: [&str; 3] =

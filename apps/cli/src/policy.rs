@@ -126,7 +126,7 @@ pub enum Policy {
         /// The draft bundle, as a directory or a signed file.
         draft: PathBuf,
         /// The period to replay, counted back from now, such as 24h or 30d.
-        #[arg(long, default_value = "30d", value_name = "SPAN")]
+        #[arg(long, default_value = "30d", value_name = "DURATION")]
         since: String,
     },
     /// Show the used and remaining budget of each velocity limit in the active bundle.

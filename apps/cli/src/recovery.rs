@@ -12,9 +12,9 @@ use tally_cli_support::output::{CommandOutput, Printer};
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::programs;
 
-const RECOVERY_SHARES_HELP: &str = "Pass each custodian's recovery share with `--part FILE`.\n\
+const RECOVERY_SHARES_HELP: &str = "Pass each custodian's recovery share with `--recovery-share FILE`.\n\
     The command prompts at the terminal for any missing shares.\n\
-    If the recovery key is in an HSM, pass `--module FILE --token LABEL --pin-file FILE` instead.\n\
+    If the recovery key is in an HSM, pass `--module FILE --hsm-label LABEL --pin-file FILE` instead.\n\
     See `tally-recover help` for all options.";
 
 /// `tally backup`
@@ -23,7 +23,8 @@ pub enum Backup {
     /// Decrypt and verify one backup file, without contacting a node.
     ///
     /// A key share is checked against its public share. The result begins with `yes` or `no`.
-    #[command(override_usage = "tally backup verify FILE [--part FILE]...", after_help = RECOVERY_SHARES_HELP)]
+    #[command(override_usage = "tally backup verify FILE [--recovery-share FILE]...")]
+    #[command(after_help = RECOVERY_SHARES_HELP)]
     Verify(Offline),
 }
 
@@ -40,7 +41,8 @@ pub enum Recovery {
     ///
     /// The drill decrypts and checks every file. It also backs up temporary test keys (canaries), restores their shares
     /// and signs with them.
-    #[command(override_usage = "tally recovery drill MEDIUM [--part FILE]... [--report FILE]", after_help = RECOVERY_SHARES_HELP)]
+    #[command(override_usage = "tally recovery drill BACKUP_DIR [--recovery-share FILE]... [--report FILE]")]
+    #[command(after_help = RECOVERY_SHARES_HELP)]
     Drill(Offline),
     /// Destroy the old backups that one node's keys no longer need.
     Prune(prune::Prune),

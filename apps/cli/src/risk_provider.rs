@@ -1,4 +1,5 @@
-//! Risk providers. `--source` fetches their attestations for a request, and `tally source sign` acts as a provider.
+//! Risk providers. `--risk-provider` fetches their attestations for a request, and
+//! `tally risk-provider sign` acts as a provider.
 
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
@@ -23,7 +24,7 @@ pub struct RiskProviderArgs {
     /// A shell command that fetches an attestation from a risk provider. Repeat it for each provider.
     ///
     /// The command reads the request from standard input, and prints the provider's signed attestation.
-    #[arg(long = "source", value_name = "COMMAND")]
+    #[arg(long = "risk-provider", alias = "source", value_name = "COMMAND")]
     commands: Vec<String>,
 }
 
@@ -37,7 +38,7 @@ impl RiskProviderArgs {
         let request = draft.source_request();
         for (command, number) in self.commands.iter().zip(1..) {
             // Identify the command by number, because its text may contain a credential.
-            let unsent = || format!("the request was not sent, because --source number {number} failed");
+            let unsent = || format!("the request was not sent, because --risk-provider number {number} failed");
             draft.add_statement(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
         Ok(draft.seal(client.profile())?)
@@ -64,7 +65,7 @@ fn fetch_attestation(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     Ok(response)
 }
 
-/// `tally source ...`
+/// `tally risk-provider ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum RiskProvider {
     /// Read a request from standard input, and print a signed attestation about it.
@@ -74,7 +75,7 @@ pub enum RiskProvider {
     Sign(Sign),
 }
 
-/// `tally source sign`
+/// `tally risk-provider sign`
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("says").args(["score", "verdict"]).required(true).multiple(true))]
 pub struct Sign {
@@ -93,7 +94,7 @@ pub struct Sign {
     #[arg(long)]
     verdict: Option<VerdictName>,
     /// The validity period of the attestation, such as 10m. By default, it expires with the request.
-    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
 }
 
@@ -102,7 +103,7 @@ impl RiskProvider {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
         let usage =
-            || UsageError("this reads a request from standard input; give the command to `tally sign --source`".into());
+            || UsageError("this reads a request from standard input; pass it to `tally sign --risk-provider`".into());
         ensure!(!std::io::stdin().is_terminal(), usage());
         let key = signing_key(&key)?;
         let intent = read_request(&input::read_limited(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;

@@ -52,7 +52,7 @@ pub struct Sign {
     ///
     /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
     /// any other.
-    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]

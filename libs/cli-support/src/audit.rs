@@ -60,8 +60,8 @@ pub enum Audit {
         verbose: bool,
         /// Check that a node's log once had this root hash.
         ///
-        /// Copy the value exactly as a report prints it. LEAVES is the number of audit log entries.
-        #[arg(long, value_name = "NODE:LEAVES:ROOT")]
+        /// Copy the value exactly as a report prints it. ENTRIES is the number of audit log entries.
+        #[arg(long, value_name = "NODE:ENTRIES:ROOT")]
         root: Option<String>,
     },
 }
@@ -106,7 +106,7 @@ fn root_mismatch(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     let read =
         parts.and_then(|[node, size, root]| Some((NodeName::parse(node).ok()?, size.parse::<usize>().ok()?, root)));
     let (node, size, root) =
-        read.ok_or_else(|| UsageError("--root must be NODE:LEAVES:ROOT, as printed at the end of a report".into()))?;
+        read.ok_or_else(|| UsageError("--root must be NODE:ENTRIES:ROOT, as printed at the end of a report".into()))?;
     let entries = parse_entries(&input::file(&dir.join(node.as_str()).join(ENTRIES_FILE), LOG_MAX_BYTES)?)?;
     let hashes = entries.get(..size).map(|first| first.iter().map(|leaf| merkle::leaf_hash(leaf)).collect::<Vec<_>>());
     let root_matches = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));

@@ -39,8 +39,8 @@ impl Renew {
             Subject::Client(_) if !self.hosts.is_empty() => {
                 return Err(UsageError("a client's certificate has no hosts; leave out --host".into()).into());
             }
-            Subject::Node(..) => (format!("tally node card {dir} --address HOST:PORT"), "tally policy nodes"),
-            Subject::Client(_) => (format!("tally client card {dir}"), "tally policy enrol"),
+            Subject::Node(..) => (format!("tally node enrolment {dir} --address HOST:PORT"), "tally policy nodes"),
+            Subject::Client(_) => (format!("tally client enrolment {dir}"), "tally policy enrol"),
         };
         let next = holder.next_key();
         if self.new_key && holder.enrolment.is_none() {

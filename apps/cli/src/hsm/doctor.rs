@@ -23,7 +23,7 @@ pub struct Doctor {
     #[arg(long)]
     module: PathBuf,
     /// The label of the PKCS#11 token.
-    #[arg(long, value_name = "LABEL")]
+    #[arg(long = "hsm-label", alias = "token", value_name = "LABEL")]
     token: String,
     /// The serial number of the PKCS#11 token. Use it if several tokens have the same label.
     #[arg(long)]
@@ -40,8 +40,9 @@ pub struct Doctor {
     /// The timeout for each check, in seconds.
     ///
     /// Generating an RSA key takes a few seconds, and much longer on a slow HSM.
-    #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    patience: u64,
+    #[arg(long, alias = "patience", value_name = "SECONDS")]
+    #[arg(default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
     /// Write the HSM's capability file to this path.
     ///
     /// Set `profile` under `[hsm]` in the node's configuration to this file.
@@ -78,7 +79,7 @@ impl Doctor {
         let params = json!({
             "module": std::path::absolute(&self.module).context("cannot determine the current directory")?,
             "label": self.token, "serial": self.serial, "pin_file": self.pin_file,
-            "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.patience,
+            "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.timeout,
         });
         let progress = Progress::start("testing the HSM", None);
         let output = run_hsmd(&program, &params).await.with_context(|| format!("cannot run {}", program.display()))?;

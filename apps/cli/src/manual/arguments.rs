@@ -15,26 +15,52 @@ const VERSIONS: &str = include_str!("../../../../tests/compat/versions");
 const REQUIRED: &str = "is needed";
 const CONFLICTS_WITH: &str = "not with ";
 
-fn lines(command: &Command, path: &str, into: &mut Lines) {
+fn describe(mut command: Command, released: &Lines) -> Lines {
+    command.build();
+    let mut all = Lines::new();
+    lines(&command, "", released, &mut all);
+    all
+}
+
+/// Describes a command under the names that `released` has for it, so that a released name may become an alias.
+fn lines(command: &Command, parent: &str, released: &Lines, into: &mut Lines) {
+    let names = std::iter::once(command.get_name()).chain(command.get_all_aliases()).map(str::to_owned).collect();
+    let (command_name, aliases) = released_name(names, parent, released);
+    let path = format!("{parent}{command_name}");
+    let names = |argument: &Arg| released_name(argument_names(argument), &format!("{path}\t"), released);
     into.insert(format!("{path}\t\tis there"));
-    into.extend(command.get_all_aliases().map(|alias| format!("{path}\t\tis also {alias}")));
+    into.extend(aliases.iter().map(|alias| format!("{path}\t\tis also {alias}")));
     for argument in command.get_arguments().filter(|a| !is_builtin(a)) {
         let not_with = command
             .get_arg_conflicts_with(argument)
             .into_iter()
-            .map(|other| format!("{CONFLICTS_WITH}{}", name(other)));
-        let facts = facts(argument).into_iter().chain(not_with);
-        into.extend(facts.map(|fact| format!("{path}\t{}\t{fact}", name(argument))));
+            .map(|other| format!("{CONFLICTS_WITH}{}", names(other).0));
+        let (name, aliases) = names(argument);
+        let aliases = aliases.iter().map(|alias| format!("is also {alias}"));
+        let facts = facts(argument).into_iter().chain(not_with).chain(aliases);
+        into.extend(facts.map(|fact| format!("{path}\t{name}\t{fact}")));
     }
     let groups = command.get_groups().filter(|group| group.is_required_set());
     into.extend(groups.map(|group| format!("{path}\tone of {}\t{REQUIRED}", group.get_id())));
     let commands = command.get_subcommands().filter(|sub| sub.get_name() != "help");
-    commands.for_each(|sub| lines(sub, &format!("{path} {}", sub.get_name()), into));
+    commands.for_each(|sub| lines(sub, &format!("{path} "), released, into));
 }
 
 /// Returns whether clap added the argument. A command's own `--version N` does not count.
 fn is_builtin(argument: &Arg) -> bool {
     matches!(argument.get_action(), ArgAction::Help | ArgAction::HelpLong | ArgAction::HelpShort | ArgAction::Version)
+}
+
+/// Splits `names` into the one that `released` lists after `prefix` (or else the first) and the others.
+fn released_name(mut names: Vec<String>, prefix: &str, released: &Lines) -> (String, Vec<String>) {
+    let mut starts = names.iter().map(|name| format!("{prefix}{name}\t"));
+    let index = starts.position(|start| released.iter().any(|line| line.starts_with(&start)));
+    (names.remove(index.unwrap_or(0)), names)
+}
+
+fn argument_names(argument: &Arg) -> Vec<String> {
+    let aliases = argument.get_all_aliases().into_iter().flatten().map(|alias| format!("--{alias}"));
+    std::iter::once(name(argument)).chain(aliases).collect()
 }
 
 fn name(argument: &Arg) -> String {
@@ -46,7 +72,6 @@ fn facts(argument: &Arg) -> Vec<String> {
     let values = argument.get_num_args().map_or_else(String::new, |n| n.to_string());
     let mut facts = vec![format!("{:?} of {values} values", argument.get_action())];
     facts.extend(argument.get_short().map(|short| format!("is also -{short}")));
-    facts.extend(argument.get_all_aliases().into_iter().flatten().map(|alias| format!("is also --{alias}")));
     facts.extend(argument.get_env().map(|env| format!("may come from {}", env.display())));
     facts.extend(argument.get_default_values().iter().map(|value| format!("is usually {}", value.display())));
     facts.extend(
@@ -89,14 +114,12 @@ pub fn recorded(name: &str, current: &str) -> Vec<(&'static str, String)> {
 }
 
 /// Fails if a call that was valid in any release is not valid today.
-pub fn hold(mut command: Command, name: &str) {
-    command.build();
-    let mut current = Lines::new();
-    lines(&command, command.get_name(), &mut current);
+pub fn hold(command: Command, name: &str) {
+    let current = describe(command.clone(), &Lines::new());
     for (version, text) in recorded(name, &current.iter().map(|line| format!("{line}\n")).collect::<String>()) {
         let released: Lines = text.lines().map(str::to_owned).collect();
         assert!(!released.is_empty(), "{version}/{name} is empty");
-        let breaking_changes = breaking_changes(&released, &current);
+        let breaking_changes = breaking_changes(&released, &describe(command.clone(), &released));
         assert!(
             breaking_changes.is_empty(),
             "scripts for {version} rely on these (docs/reference/compatibility.md): {breaking_changes:#?}"
@@ -106,12 +129,7 @@ pub fn hold(mut command: Command, name: &str) {
 
 #[test]
 fn breaking_cli_changes_are_detected_and_additions_are_allowed() {
-    let of = |command: Command| {
-        let (mut command, mut into) = (command, Lines::new());
-        command.build();
-        lines(&command, "p", &mut into);
-        into
-    };
+    let of = |command: Command| describe(command, &Lines::new());
     let option = |name: &'static str| Arg::new(name).long(name);
     let released = of(Command::new("p").arg(option("a").default_value("1")).arg(option("b")));
     let base = || Command::new("p").arg(option("a").default_value("1"));
@@ -132,4 +150,16 @@ fn breaking_cli_changes_are_detected_and_additions_are_allowed() {
     }
     assert_eq!(of(base().version("1")), of(base()));
     assert_eq!(breaking_changes(&of(base().arg(option("version"))), &of(base())), ["p --version Set of 1 values"]);
+}
+
+#[test]
+fn a_rename_is_compatible_only_if_the_released_name_is_an_alias() {
+    let program = |command: Command, option: Arg| Command::new("p").subcommand(command.arg(option.required(true)));
+    let released = describe(program(Command::new("old"), Arg::new("a").long("a")), &Lines::new());
+    let is_compatible = |current| breaking_changes(&released, &describe(current, &released)).is_empty();
+    let (command, option) = (|| Command::new("new"), || Arg::new("b").long("b"));
+    assert!(is_compatible(program(command().alias("old"), option().alias("a"))));
+    assert!(!is_compatible(program(command(), option().alias("a"))));
+    assert!(!is_compatible(program(command().alias("old"), option())));
+    assert!(!is_compatible(program(command().alias("old"), option().alias("a").num_args(2))));
 }

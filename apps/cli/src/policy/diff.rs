@@ -65,8 +65,10 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
 }
 
 fn change_lines(change: &Change) -> Vec<String> {
-    let mut lines =
-        vec![field(direction_name(change.direction), format!("{}: {}", location(change), change.description))];
+    let mut lines = vec![field(
+        direction_label(direction_name(change.direction)),
+        format!("{}: {}", location(change), change.description),
+    )];
     let text = |sign: char, text: &Option<String>| {
         let lines = text.iter().flat_map(|text| text.lines());
         lines.map(|line| format!("      {sign} {}", printable(line))).collect::<Vec<_>>()
@@ -160,6 +162,16 @@ fn block_rule(client: &ClientId) -> String {
     )
 }
 
+/// Returns the word that text output uses for a direction. A name that only a newer node knows is shown unchanged.
+pub(super) fn direction_label(name: &str) -> &str {
+    match name {
+        "tighter" => "restrictive",
+        "looser" => "permissive",
+        other => other,
+    }
+}
+
+/// Returns the name of a direction in JSON output and in the gRPC API.
 fn direction_name(direction: Direction) -> &'static str {
     match direction {
         Direction::Restrictive => "tighter",

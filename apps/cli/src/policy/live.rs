@@ -220,7 +220,9 @@ fn detail_lines(p: &ProposalInfo) -> Vec<String> {
     }
     let place = |file: &str, item: &str| if item.is_empty() { file.to_owned() } else { format!("{file} {item}") };
     let changes = p.changes.iter();
-    lines.extend(changes.map(|c| field(&c.direction, format!("{}: {}", place(&c.file, &c.item), c.words))));
+    lines.extend(changes.map(|c| {
+        field(super::diff::direction_label(&c.direction), format!("{}: {}", place(&c.file, &c.item), c.words))
+    }));
     lines
 }
 

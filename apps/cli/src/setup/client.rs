@@ -22,7 +22,8 @@ pub enum Client {
     /// (card.toml) for the roster. Existing files are never overwritten.
     Init(Init),
     /// Write the enrolment file (card.toml) of an existing client, with its current public keys.
-    Card {
+    #[command(alias = "card")]
+    Enrolment {
         /// The directory that contains the client's profile.toml.
         dir: PathBuf,
     },
@@ -55,7 +56,7 @@ impl Client {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
-            Self::Card { dir } => write_enrolment(&dir),
+            Self::Enrolment { dir } => write_enrolment(&dir),
         }
     }
 }

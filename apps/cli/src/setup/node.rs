@@ -27,7 +27,8 @@ pub enum Setup {
     /// Run it on the node's machine as the node's user, or as root if you use the Debian package.
     Init(Box<Init>),
     /// Write the enrolment file (card.toml) of an existing node, with its current public keys.
-    Card(Machine),
+    #[command(alias = "card")]
+    Enrolment(Machine),
     /// Set the signed bundle that a new node starts with. The bundle's roster must list the node.
     Pin(super::pin::Pin),
 }
@@ -71,7 +72,7 @@ pub struct Init {
     #[arg(long)]
     module: PathBuf,
     /// The label of the PKCS#11 token.
-    #[arg(long, value_name = "LABEL")]
+    #[arg(long = "hsm-label", alias = "token", value_name = "LABEL")]
     token: String,
     /// The serial number of the PKCS#11 token, as shown in the first line of `tally hsm doctor`.
     #[arg(long)]
@@ -80,7 +81,7 @@ pub struct Init {
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
     /// The HSM's capability file, as written by `tally hsm doctor --out`.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "hsm-profile", alias = "token-profile", value_name = "FILE")]
     token_profile: Option<PathBuf>,
     /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
@@ -92,7 +93,7 @@ impl Setup {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
-            Self::Card(machine) => machine.write_enrolment(machine.identity()?),
+            Self::Enrolment(machine) => machine.write_enrolment(machine.identity()?),
             Self::Pin(pin) => pin.run(),
         }
     }

@@ -65,7 +65,7 @@ pub struct Destroy {
     ///
     /// The nodes accept 24h to 30d unless they are configured otherwise. During the delay, `tally wrap cancel` stops
     /// the destruction.
-    #[arg(long, value_name = "SPAN", value_parser = span, default_value = "7d")]
+    #[arg(long, value_name = "DURATION", value_parser = span, default_value = "7d")]
     after: u32,
     /// Show the version that would be destroyed, without changing anything.
     #[arg(long)]

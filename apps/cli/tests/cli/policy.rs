@@ -145,7 +145,9 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     assert_eq!(signed["diff"]["at_once"], false);
     let diff = world.tally(&["policy", "diff", "1.bundle", "2.bundle"]);
     assert!(
-        diff.code == 0 && diff.stdout.contains("looser") && diff.stdout.contains("vendor-hour: the limit is higher"),
+        diff.code == 0
+            && diff.stdout.contains("  permissive  ")
+            && diff.stdout.contains("vendor-hour: the limit is higher"),
         "{}",
         diff.stdout
     );

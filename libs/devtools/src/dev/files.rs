@@ -76,7 +76,7 @@ decimals = 9
 "#;
 
 /// `networks.toml`
-pub const NETWORKS: &str = r#"# Transactions of Bitcoin and Solana do not name their network, so each key belongs to one.
+pub const NETWORKS: &str = r#"# Bitcoin and Solana transactions do not name their network, so each key belongs to one.
 
 [[key]]
 name = "btc"
@@ -135,7 +135,7 @@ pub const VENDORS: &str = "\
 # Payees that need no approval for small amounts. The second and third accounts of every local EVM node.
 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 = Hosting vendor
 0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC
-# Addresses from the test vectors of standards: everybody has their keys.
+# Addresses from published test vectors. Their private keys are publicly known.
 bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 = Paper vendor
 bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr = Ink vendor
 FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor

@@ -1,4 +1,4 @@
-// What is permitted. All else is denied. The fee is in ETH, the most that the transaction can cost.
+// Requests that no rule permits are denied. The fee is the transaction's maximum fee, in ETH.
 
 @id("payouts-small")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
@@ -23,7 +23,7 @@ when { context.tx.method == "transfer" && context.tx.asset == "ETH" && context.t
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
 when { context.tx.method == "cancel-nonce" && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
 
-// The key `retail` pays anybody, but only what the risk engine of sources.toml has scored well.
+// The key `retail` may pay any address, if the risk provider in sources.toml gives the payment a low score.
 
 @id("retail-payouts")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"retail")
@@ -129,7 +129,7 @@ when { context.token.purpose == "support" && context.token.form != "full" };
 @id("operators-manage-domains")
 permit (principal in Group::"operators", action == Action::"manage_domain", resource);
 
-// "all" is everything, of every tenant: where there are several, leave it to whom all of them trust.
+// "all" covers every tenant. If there are several tenants, grant it only to clients that all of them trust.
 
 @id("operators-freeze")
 permit (principal in Group::"operators", action == Action::"freeze", resource)
