@@ -3,7 +3,7 @@
 
 use super::approvers::poll_request;
 use super::cluster::Cluster;
-use super::released::current_program;
+use super::programs;
 use super::wait::wait_for;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ impl Cluster {
     /// Builds a command from a line that starts with a binary of the current build. It runs in the cluster's directory.
     pub fn command_line(&self, line: &str) -> Command {
         let mut args = line.split(' ');
-        let mut command = Command::new(current_program(args.next().unwrap()));
+        let mut command = Command::new(programs::path(args.next().unwrap()));
         command.args(args).current_dir(self.dir.path()).stdin(std::process::Stdio::null());
         command.env("TALLY_PROFILE", "payouts-1/profile.toml").env("SOFTHSM2_CONF", self.file("safe/softhsm2.conf"));
         command

@@ -28,7 +28,7 @@ impl TestBundle {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, content).unwrap();
         }
-        let mut tally = std::process::Command::new(super::released::current_program("tally"));
+        let mut tally = std::process::Command::new(super::programs::path("tally"));
         let done = tally.args(["policy", "nodes"]).arg(dir.path()).args(arguments.split(' ')).output().unwrap();
         assert!(done.status.success(), "{done:?}");
         let written = |name: &String| (name.clone(), std::fs::read(dir.path().join(name)).unwrap());

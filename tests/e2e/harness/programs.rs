@@ -9,5 +9,7 @@ pub fn directory() -> PathBuf {
 
 /// The path of a program, such as `tallyd`.
 pub fn path(name: &str) -> PathBuf {
-    directory().join(name)
+    let path = directory().join(name);
+    assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
+    path
 }

@@ -51,13 +51,6 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-/// A binary of the current build.
-pub fn current_program(name: &str) -> PathBuf {
-    let path = programs::path(name);
-    assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
-    path
-}
-
 /// Prepares three nodes of the release, with its policy unsigned and at edition 2. Does not start them.
 pub fn prepare_unsigned() -> Cluster {
     let read = |name: &str| std::fs::read_to_string(recorded_path(newest(), "policy").join(name)).unwrap();
