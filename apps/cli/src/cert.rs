@@ -8,7 +8,7 @@ mod renew;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use tally_cli_support::authority::{Authority, DAYS_MAX, Subject};
+use tally_cli_support::authority::{self, Authority, DAYS_MAX, Subject};
 use tally_cli_support::disk::{self, Mode};
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, UsageError, field};

@@ -35,7 +35,14 @@ pub enum Bench {
     /// The command sends new requests as fast as possible, to each node in turn. It also reports the time spent in each
     /// stage of signing.
     Sign(Sign),
+    /// Measure key wrapping throughput and latency.
+    ///
+    /// The command sends requests as fast as possible, each with a different plaintext.
     Wrap(wrap::Wrap),
+    /// Measure tokenization throughput and latency.
+    ///
+    /// The command tokenizes distinct synthetic card numbers, one per request or over a stream. With --purpose, it then
+    /// reveals them.
     Token(token::Token),
 }
 

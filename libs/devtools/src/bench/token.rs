@@ -16,10 +16,7 @@ use tally_tokenization::pan::Form;
 /// Maximum number of stream messages in flight.
 const IN_FLIGHT_MAX: usize = 4;
 
-/// Measure tokenization throughput and latency.
-///
-/// The command tokenizes distinct synthetic card numbers, one per request or over a stream. With --purpose, it then
-/// reveals them.
+/// `tally bench token`
 #[derive(Debug, clap::Args)]
 pub struct Token {
     /// The name of the token domain.

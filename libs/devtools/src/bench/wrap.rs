@@ -7,9 +7,7 @@ use tally_cli_support::output::CommandOutput;
 use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KeyName, SecretBytes};
 
-/// Measure key wrapping throughput and latency.
-///
-/// The command sends requests as fast as possible, each with a different plaintext.
+/// `tally bench wrap`
 #[derive(Debug, clap::Args)]
 pub struct Wrap {
     /// The name of the key-encryption key (KEK).
