@@ -2,14 +2,14 @@
 
 mod store;
 
-use crate::output::{CommandOutput, Printer, UsageError, error_chain, metadata_lines, refusal_json};
-use crate::profile::ProfileArg;
-use crate::{crosscheck, evm_tx, input};
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use store::BatchStore;
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, error_chain, metadata_lines, refusal_json};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::{crosscheck, evm_tx, input};
 use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
@@ -59,8 +59,7 @@ impl Batch {
         let work = async {
             let expired = sign(&client, &intents, resumed, &mut outcomes).await;
             // These intents expired without a result, and no node accepts them any more.
-            let renewed: Vec<_> = expired.iter().filter_map(|at| requests.get(*at).cloned()).collect();
-            let renewed = renewed.into_iter().map(|params| client.seal(params)).collect::<Result<Vec<_>, _>>()?;
+            let renewed = store.renew(client.profile(), &requests, intents, &expired)?;
             outcomes.replace(&expired, &renewed);
             let indices = &expired;
             let each = |nth: usize, outcome| {
@@ -69,7 +68,7 @@ impl Batch {
                 }
             };
             client.batch_sign_each(&renewed, each).await;
-            Ok::<_, ClientError>(())
+            anyhow::Ok(())
         };
         let interrupted = tokio::select! {
             biased;

@@ -1,26 +1,20 @@
 //! `tally domain`: manages token domains and the lifecycle of their keys.
 
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, UsageError, field};
-use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
-use std::time::{Duration, Instant};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::rotation::wait_for_rotations;
 use tally_client::{Client, DomainInfo, RequestParams};
 use tally_domain::time::parse_duration;
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, NodeName, RequestId};
 use tally_tokenization::spec::{BadSpec, Mode, Reversibility};
 use tally_tokenization::{DomainChange, DomainSpec, Format, RotatedKey};
-
-/// Timeout for shredding. A million cards take several minutes.
-const SHRED_TIMEOUT: Duration = Duration::from_secs(3_600);
-
-/// The polling interval for the progress of a rotation.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// `tally domain ...`
 #[derive(Debug, clap::Subcommand)]
@@ -85,7 +79,7 @@ pub struct Create {
     #[arg(long, value_name = "N")]
     uses: Option<NonZeroU32>,
     /// The lifetime of a token, such as 15m, 24h or 30d. By default, tokens do not expire.
-    #[arg(long, value_name = "SPAN", value_parser = span)]
+    #[arg(long = "lifetime", alias = "life", value_name = "DURATION", value_parser = span)]
     life: Option<NonZeroU32>,
     /// Accept only cards of this brand, such as visa. May be repeated.
     #[arg(long = "brand", value_parser = brand, value_name = "BRAND")]
@@ -249,27 +243,6 @@ impl Rotate {
     }
 }
 
-/// Waits until all of the domain's rotations have finished and, with `shred`, its old keys are destroyed.
-pub async fn wait_for_rotations(client: &Client, name: &KeyName, shred: bool) -> anyhow::Result<DomainInfo> {
-    let start_time = Instant::now();
-    let progress = Progress::start(&format!("rotating {name}"), None);
-    loop {
-        let domain = client.domain(name).await?;
-        let rotating = domain.rotations.iter().any(|rotation| rotation.state != "finished");
-        let left = shred && (domain.doomed_keys > 0 || domain.keys.iter().any(|key| key.state == "previous"));
-        if !rotating && !left {
-            drop(progress);
-            return Ok(domain);
-        }
-        let paused = domain.rotations.iter().any(|rotation| rotation.state == "paused");
-        if paused || start_time.elapsed() > SHRED_TIMEOUT {
-            let how = if paused { "is paused" } else { "takes longer than an hour" };
-            anyhow::bail!("the rotation of {name} {how}; see `tally domain show {name}`");
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
 async fn apply_change(
     client: &Client,
     store: &IntentStore,
@@ -382,5 +355,6 @@ fn parse_rotated_key(word: &str) -> Result<RotatedKey, String> {
 
 fn span(text: &str) -> Result<NonZeroU32, String> {
     let seconds = parse_duration(text).ok_or("expected a duration such as 30d")?;
-    NonZeroU32::new(seconds).ok_or_else(|| format!("{}; omit --life for card tokens that never expire", BadSpec::Life))
+    NonZeroU32::new(seconds)
+        .ok_or_else(|| format!("{}; omit --lifetime for card tokens that never expire", BadSpec::Life))
 }

@@ -7,33 +7,18 @@
 //! Does not: hold shares or make decisions. It verifies the signatures that it shows, using libraries that no node
 //! signs with.
 
-mod approve;
-mod audit;
 mod batch;
-mod bench;
-mod bundle;
 mod cert;
-mod crosscheck;
-mod demo;
-mod dev;
-mod disk;
 mod domain;
 mod enrolment;
 mod events;
-mod evm_tx;
-mod formatting;
 mod freeze;
 mod hsm;
-mod input;
 mod intents;
 mod key;
-mod keyfile;
 mod manual;
 mod node;
-mod output;
 mod policy;
-mod profile;
-mod programs;
 mod recovery;
 mod report;
 mod request;
@@ -44,8 +29,10 @@ mod token;
 mod wrap;
 
 use clap::{Parser, Subcommand};
-use output::{CommandOutput, Printer};
 use std::process::ExitCode;
+use tally_cli_support::output::{self, CommandOutput, Printer};
+use tally_cli_support::{approve, audit, keyfile, profile};
+use tally_devtools::{bench, demo, dev};
 
 /// Use and administer a Tigertally cluster, which signs with threshold keys and HSM keys under a policy.
 ///
@@ -85,8 +72,8 @@ enum Command {
     /// Sign many EVM transactions over one stream.
     Batch(batch::Batch),
     /// Act as a risk provider, whose attestations the policy rules can read.
-    #[command(subcommand)]
-    Source(risk_provider::RiskProvider),
+    #[command(subcommand, alias = "source")]
+    RiskProvider(risk_provider::RiskProvider),
     /// Wrap and unwrap data keys with key-encryption keys (KEKs) that are held in an HSM.
     #[command(subcommand)]
     Wrap(wrap::Wrap),
@@ -171,7 +158,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,
         Command::Sign(sign) => sign.run(profile).await,
         Command::Batch(batch) => batch.run(profile, out).await,
-        Command::Source(source) => source.run(),
+        Command::RiskProvider(provider) => provider.run(),
         Command::Wrap(wrap) => wrap.run(profile, out).await,
         Command::Domain(domain) => domain.run(profile).await,
         Command::Token(token) => token.run(profile).await,

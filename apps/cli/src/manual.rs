@@ -1,11 +1,11 @@
 //! Shell completions and man pages, generated from the definitions that parse the arguments.
 
-use crate::output::CommandOutput;
 use anyhow::Context as _;
 use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+use tally_cli_support::output::CommandOutput;
 
 /// `tally completion SHELL`
 #[derive(Debug, clap::Args)]
@@ -73,6 +73,26 @@ mod tests {
     #[test]
     fn command_lines_of_every_release_are_still_valid() {
         arguments::hold(crate::Args::command(), "tally.arguments");
+    }
+
+    #[test]
+    fn aliases_parse_like_the_primary_names() {
+        let init = "node init d --cluster c --name n --address 127.0.0.1:1 --module m --serial 1 --pin-file p";
+        let doctor = "hsm doctor --module m --pin-file p";
+        for (line, name, alias) in [
+            (format!("{doctor} --hsm-label t --timeout 9"), "--timeout", "--patience"),
+            (format!("{doctor} --hsm-label t"), "--hsm-label", "--token"),
+            (format!("{init} --hsm-label t"), "--hsm-label", "--token"),
+            (format!("{init} --hsm-label t --hsm-profile f"), "--hsm-profile", "--token-profile"),
+            ("domain create cards --lifetime 30d".into(), "--lifetime", "--life"),
+            ("sign hot --evm-tx f --risk-provider c".into(), "--risk-provider", "--source"),
+            ("risk-provider sign risk --key k --model demo-1 --score 1".into(), "risk-provider", "source"),
+            ("node enrolment d --address 127.0.0.1:1".into(), "enrolment", "card"),
+            ("client enrolment d".into(), "enrolment", "card"),
+        ] {
+            let parse = |line: &str| crate::Args::command().no_binary_name(true).try_get_matches_from(line.split(' '));
+            assert_eq!(parse(&line).unwrap(), parse(&line.replace(name, alias)).unwrap(), "{line}");
+        }
     }
 
     /// The gRPC codes that were wrong in 0.1.0 (`google/rpc/code.proto`). Clients do not retry after

@@ -5,18 +5,18 @@ mod encoded;
 mod payment;
 pub mod wallet;
 
-use crate::crosscheck::{self, Verification};
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, field};
-use crate::profile::ProfileArg;
 use crate::risk_provider::RiskProviderArgs;
-use crate::{disk, evm_tx, output::UsageError};
 use alloy_primitives::keccak256;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_chains::chain_of;
+use tally_cli_support::crosscheck::{self, Verification};
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::profile::ProfileArg;
+use tally_cli_support::{disk, evm_tx, output::UsageError};
 use tally_client::{Client, RequestParams, Signed, SignedIntent};
 use tally_domain::signatures::RawDigest;
 use tally_domain::text::{self, strip_bom};
@@ -52,7 +52,7 @@ pub struct Sign {
     ///
     /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
     /// any other.
-    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]

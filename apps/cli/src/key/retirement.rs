@@ -1,10 +1,10 @@
 //! `tally key retire` and `tally key destroy`.
 
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::simulate_intent;
 use serde_json::json;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_client::{Client, Exit, RequestParams, RetiredKey, RetirementAtNode};
 use tally_domain::key::end::{KeyRetirement, RetirementState};
 use tally_domain::{KeyName, Reason, RequestId};
@@ -29,7 +29,7 @@ pub struct RetirementArgs {
     ///
     /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
     /// any other.
-    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]

@@ -2,15 +2,14 @@
 
 use super::Address;
 use crate::cert::holder::{CONFIG, NodeToml, read_settings};
-use crate::cert::pem;
-use crate::disk::{self, Mode};
 use crate::enrolment::{Enrolment, Entry};
-use crate::output::CommandOutput;
-use crate::programs;
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::output::CommandOutput;
+use tally_cli_support::pem;
+use tally_cli_support::programs::{self, identity};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{ClusterId, NodeName};
@@ -28,7 +27,8 @@ pub enum Setup {
     /// Run it on the node's machine as the node's user, or as root if you use the Debian package.
     Init(Box<Init>),
     /// Write the enrolment file (card.toml) of an existing node, with its current public keys.
-    Card(Machine),
+    #[command(alias = "card")]
+    Enrolment(Machine),
     /// Set the signed bundle that a new node starts with. The bundle's roster must list the node.
     Pin(super::pin::Pin),
 }
@@ -72,7 +72,7 @@ pub struct Init {
     #[arg(long)]
     module: PathBuf,
     /// The label of the PKCS#11 token.
-    #[arg(long, value_name = "LABEL")]
+    #[arg(long = "hsm-label", alias = "token", value_name = "LABEL")]
     token: String,
     /// The serial number of the PKCS#11 token, as shown in the first line of `tally hsm doctor`.
     #[arg(long)]
@@ -81,7 +81,7 @@ pub struct Init {
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
     /// The HSM's capability file, as written by `tally hsm doctor --out`.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "hsm-profile", alias = "token-profile", value_name = "FILE")]
     token_profile: Option<PathBuf>,
     /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
@@ -93,7 +93,7 @@ impl Setup {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
-            Self::Card(machine) => machine.write_enrolment(machine.identity()?),
+            Self::Enrolment(machine) => machine.write_enrolment(machine.identity()?),
             Self::Pin(pin) => pin.run(),
         }
     }
@@ -154,23 +154,6 @@ impl Machine {
         };
         super::write_enrolment(&self.dir, &Enrolment { cluster: config.cluster, entry: Entry::Node(node) })
     }
-}
-
-/// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
-pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
-    #[derive(serde::Deserialize)]
-    struct InitOutput {
-        identity: String,
-    }
-    let run = Command::new(tallyd).arg("--config").arg(config).arg("--init").output();
-    let output = run.with_context(|| format!("cannot run {}", tallyd.display()))?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        bail!("{} --init failed for {}: {}", tallyd.display(), config.display(), why.trim());
-    }
-    let message = || format!("{} --init printed no identity", tallyd.display());
-    let response: InitOutput = serde_json::from_slice(&output.stdout).with_context(message)?;
-    VerifyingKey::parse(&response.identity).with_context(message)
 }
 
 fn absolute(path: &Path) -> anyhow::Result<toml::Value> {

@@ -1,11 +1,11 @@
 //! `tally wrap create|rotate|disable|enable|destroy|cancel`
 
 use super::show;
-use crate::formatting::utc;
-use crate::input;
 use crate::intents::IntentStore;
-use crate::output::{CommandOutput, Progress, UsageError};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tally_cli_support::formatting::utc;
+use tally_cli_support::input;
+use tally_cli_support::output::{CommandOutput, Progress, UsageError};
 use tally_client::{Client, KekVersionInfo, RequestParams};
 use tally_domain::time::parse_duration;
 use tally_domain::{KekChange, KekNumber, KeyName, NodeName, RequestId, UnixMillis};
@@ -65,7 +65,7 @@ pub struct Destroy {
     ///
     /// The nodes accept 24h to 30d unless they are configured otherwise. During the delay, `tally wrap cancel` stops
     /// the destruction.
-    #[arg(long, value_name = "SPAN", value_parser = span, default_value = "7d")]
+    #[arg(long, value_name = "DURATION", value_parser = span, default_value = "7d")]
     after: u32,
     /// Show the version that would be destroyed, without changing anything.
     #[arg(long)]

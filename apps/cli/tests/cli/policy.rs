@@ -145,7 +145,9 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     assert_eq!(signed["diff"]["at_once"], false);
     let diff = world.tally(&["policy", "diff", "1.bundle", "2.bundle"]);
     assert!(
-        diff.code == 0 && diff.stdout.contains("looser") && diff.stdout.contains("vendor-hour: the limit is higher"),
+        diff.code == 0
+            && diff.stdout.contains("  permissive  ")
+            && diff.stdout.contains("vendor-hour: the limit is higher"),
         "{}",
         diff.stdout
     );
@@ -315,4 +317,11 @@ fn missing_solver_is_reported_with_install_instructions() {
     assert!(missing.code == 2 && missing.stderr.contains("apt-get install cvc5"), "{}", missing.stderr);
     let silent = run_result(world.command(&args).env("CVC5", "/bin/true").output().unwrap());
     assert!(silent.code == 1 && silent.stderr.contains("cvc5 returned no result"), "{}", silent.stderr);
+}
+
+#[test]
+fn init_quotes_the_directory_only_in_text_output() {
+    let world = TestEnv::new(Stub::Exits);
+    assert_eq!(world.tally(&["policy", "init", "my policy", "--json"]).json()["dir"], "my policy");
+    assert!(world.tally(&["policy", "init", "my draft"]).stdout.contains("tally policy check 'my draft'"));
 }

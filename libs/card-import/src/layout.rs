@@ -1,0 +1,286 @@
+//! Determines the role of each column. Headings decide if there are any. Otherwise positions decide, but only if they
+//! are unambiguous.
+//!
+//! A column that is neither a card number nor a customer number is refused until the user excludes it. A verification
+//! code that was mistaken for a customer number would be stored in plaintext.
+
+use super::cells::{self, SEPARATORS};
+use super::columns::{
+    ColumnOptions, in_line, label, no_pan_column_error, option, safe_to_echo, sensitive_column_error,
+    unknown_columns_error,
+};
+use super::names::{self, Role, normalized};
+use tally_cli_support::output::UsageError;
+use zeroize::Zeroizing;
+
+/// A column.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    /// Its heading; empty without one.
+    pub name: String,
+    /// The kind of content in the column.
+    pub role: Role,
+}
+
+/// How the lines of a table are read.
+#[derive(Debug, Clone)]
+pub struct Layout {
+    /// The column separator. `None` until a line with several columns is seen.
+    pub separator: Option<char>,
+    /// The columns, from left to right.
+    pub columns: Vec<Column>,
+    /// The first line of the table.
+    pub first: u64,
+    /// Whether the second column is assumed to hold customer numbers only because of its position.
+    pub by_position: bool,
+}
+
+impl Layout {
+    /// Builds the layout from a line of headings. `below` has the cells of the first card, if it has been read.
+    fn from_headings(
+        options: &ColumnOptions,
+        (cells, below): (&[&str], &[&str]),
+        separator: Option<char>,
+        first: u64,
+    ) -> Result<Self, UsageError> {
+        let column = |(index, cell): (usize, &&str)| {
+            let name = cells::text(cell).unwrap_or(cell).trim();
+            let role = options.role(name, Some(index));
+            Column { name: name.to_owned(), role }
+        };
+        let mut columns: Vec<Column> = cells.iter().enumerate().map(column).collect();
+        let has_card = |index: usize| below.get(index).is_some_and(|cell| cells::looks_like_pan(cell));
+        if options.number_column.is_none() {
+            infer_pan_column(&mut columns, &has_card);
+        }
+        let of = |role: Role| {
+            let places = columns.iter().enumerate().filter(move |(_, column)| column.role == role);
+            places.map(|(index, column)| (column.name.as_str(), Some(index))).collect::<Vec<_>>()
+        };
+        if let Some((name, index)) = of(Role::Secret).first() {
+            return Err(sensitive_column_error(name, *index));
+        }
+        for (role, word, message) in
+            [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer ID")]
+        {
+            if let [(name, index), (other, at), ..] = of(role).as_slice() {
+                return Err(UsageError(format!(
+                    "{} and {} are both named as {message}: select one, for example with {}, and skip the other with \
+                     {}",
+                    label(name, *index),
+                    label(other, *at),
+                    option(word, name, *index),
+                    option("ignore", other, *at),
+                )));
+            }
+        }
+        let unnamed: Vec<_> = of(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
+        let is_known = !of(Role::Number).is_empty() && unnamed.is_empty();
+        if !is_known && unnamed.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(UsageError(
+                "some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into(),
+            ));
+        }
+        if of(Role::Number).is_empty() {
+            let holder = unnamed.iter().find(|(_, index)| index.is_some_and(has_card));
+            return Err(no_pan_column_error(holder.copied()));
+        }
+        if !unnamed.is_empty() {
+            return Err(unknown_columns_error(&unnamed));
+        }
+        // A single heading such as `pan` does not describe a second column.
+        let by_position = columns.len() == 1 && options.subject_column.is_none();
+        if by_position {
+            columns.push(Column { name: String::new(), role: options.role_of_second() });
+        }
+        if options.subject_column.is_some() && !columns.iter().any(|column| column.role == Role::Subject) {
+            return Err(UsageError("--subject-column names no column of the file".into()));
+        }
+        Ok(Self { separator, columns, first, by_position })
+    }
+
+    /// Builds the layout of a table without headings, from its first card.
+    fn from_positions(
+        options: &ColumnOptions,
+        cells: &[&str],
+        separator: Option<char>,
+        first: u64,
+    ) -> Result<Self, UsageError> {
+        if let Some((_, name)) = options.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
+            let name = safe_to_echo(name).unwrap_or("a column");
+            return Err(UsageError(format!(
+                "the file has no headings, so `{name}` cannot be found: specify columns by position, starting at 1"
+            )));
+        }
+        let filled = cells.iter().rposition(|cell| !cells::is_empty(cell)).map_or(1, |last| last + 1);
+        let mut roles: Vec<Role> = (0..filled.max(2)).map(|index| options.role("", Some(index))).collect();
+        if options.number_column.is_none() {
+            let number = cells.iter().position(|cell| cells::looks_like_pan(cell)).unwrap_or(0);
+            if number != 0 {
+                let others = (0..filled).filter(|index| *index != number);
+                let subject = others.map(|index| option("subject", "", Some(index))).next().unwrap_or_default();
+                let number = number + 1;
+                return Err(UsageError(format!(
+                    "the file has no headings, and the card number is in column {number}, not in the first: pass \
+                     --number-column {number}, and {subject} if that column identifies the cardholder; \
+                     --ignore-column skips a column"
+                )));
+            }
+            if let Some(role) = roles.first_mut() {
+                *role = Role::Number;
+            }
+        }
+        let by_position = options.subject_column.is_none()
+            && roles.first() == Some(&Role::Number)
+            && roles.get(1) == Some(&Role::Unknown);
+        if by_position && let Some(role) = roles.get_mut(1) {
+            *role = Role::Subject;
+        }
+        let unknown: Vec<usize> = (0..filled)
+            .filter(|index| roles.get(*index) == Some(&Role::Unknown) || (by_position && filled > 2 && *index == 1))
+            .collect();
+        if let Some(index) = unknown.first() {
+            let ignored = unknown.iter().map(|index| option("ignore", "", Some(*index))).collect::<Vec<_>>().join(" ");
+            return Err(UsageError(format!(
+                "the file has {filled} columns and no headings: pass {} for customer IDs, and skip the other \
+                 columns: {ignored}",
+                option("subject", "", Some(*index))
+            )));
+        }
+        let columns = roles.into_iter().map(|role| Column { name: String::new(), role }).collect();
+        Ok(Self { separator, columns, first, by_position })
+    }
+
+    /// Returns whether the columns have headings.
+    pub fn has_headings(&self) -> bool {
+        self.columns.iter().any(|column| !column.name.is_empty())
+    }
+
+    /// Returns the index of the column with this role.
+    pub fn index_of(&self, role: Role) -> Option<usize> {
+        self.columns.iter().position(|column| column.role == role)
+    }
+
+    /// The cells of a line.
+    pub fn split<'a>(&self, line: &'a str) -> Vec<&'a str> {
+        cells::split(line, self.separator.unwrap_or(','))
+    }
+
+    /// Detects the separator from the first line with several columns. Returns whether this line determined it.
+    pub fn detect_separator(&mut self, line: &str) -> bool {
+        if self.separator.is_some() {
+            return false;
+        }
+        self.separator = SEPARATORS.into_iter().find(|separator| {
+            let cells = cells::split(line, *separator);
+            cells.len() > 1 && cells.first().is_some_and(|cell| cells::looks_like_pan(cell))
+        });
+        self.separator.is_some()
+    }
+
+    /// Returns whether a line repeats the table's headings, as happens in concatenated files.
+    ///
+    /// # Errors
+    /// [`UsageError`] if the headings differ from the earlier ones, or name data that must not be stored.
+    pub fn is_heading(&self, options: &ColumnOptions, cells: &[&str]) -> Result<bool, UsageError> {
+        let names: Vec<&str> = cells.iter().map(|cell| cells::text(cell).unwrap_or_default()).collect();
+        let secrets = names.iter().enumerate().find(|(_, name)| options.role(name, None) == Role::Secret);
+        if let Some((index, name)) = secrets {
+            return Err(sensitive_column_error(name, Some(index)));
+        }
+        let same = self.columns.iter().zip(&names).all(|(column, name)| normalized(&column.name) == normalized(name))
+            && names.iter().skip(self.columns.len()).all(|name| name.is_empty());
+        let was_by_position = self.by_position && names == ["pan", "subject"];
+        // If the card column was identified by content or position, only an identical heading is recognized.
+        let heading = self.index_of(Role::Number).and_then(|index| names.get(index));
+        if same && heading.is_some_and(|name| !normalized(name).is_empty()) {
+            return Ok(true);
+        }
+        let number = |name: &&str| !name.is_empty() && options.role(name, None) == Role::Number;
+        if !names.iter().any(number) {
+            return Ok(false);
+        }
+        if same || was_by_position {
+            return Ok(true);
+        }
+        Err(UsageError("these headings differ from the earlier ones: put each table in a separate file".into()))
+    }
+}
+
+/// Treats a column with an ambiguous heading such as `Karte` as the card number column, if it contains a card number
+/// and no other column has that role.
+fn infer_pan_column(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
+    if columns.iter().any(|column| column.role == Role::Number) {
+        return;
+    }
+    let is_card = |(index, column): &(usize, &mut Column)| {
+        column.role == Role::Unknown && names::may_be_cards(&column.name) && has_card(*index)
+    };
+    if let Some((_, column)) = columns.iter_mut().enumerate().find(is_card) {
+        column.role = Role::Number;
+    }
+}
+
+/// Scans the lines above a table, until its headings or its first card are found.
+pub struct HeaderScanner<'a> {
+    options: &'a ColumnOptions,
+    /// The separator declared by a `sep=;` line, which is a spreadsheet convention.
+    separator: Option<char>,
+    /// The number and text of the last line with several columns. It may contain unrecognized headings.
+    above: Option<(u64, Zeroizing<String>)>,
+}
+
+impl<'a> HeaderScanner<'a> {
+    /// Starts before the first line.
+    pub fn new(options: &'a ColumnOptions) -> Self {
+        Self { options, separator: None, above: None }
+    }
+
+    /// Examines the next line, and returns the layout once it is known. The line is part of the table if its number is
+    /// `first`.
+    ///
+    /// # Errors
+    /// [`UsageError`], with the line number, if the columns are ambiguous.
+    pub fn scan_line(&mut self, number: u64, line: &str) -> Result<Option<Layout>, UsageError> {
+        let text = cells::text(line).unwrap_or_default();
+        if let Some(declared) = text.strip_prefix("sep=").or_else(|| line.trim_end().strip_prefix("sep=")) {
+            self.separator = declared.chars().next().or(Some('\t'));
+            return Ok(None);
+        }
+        let separators = self.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
+        // Among the separators that yield a wanted cell, pick the one that produces the most columns.
+        let best = |line: &'_ str, wanted: &dyn Fn(&str) -> bool| {
+            let found =
+                separators.iter().filter(|separator| cells::split(line, **separator).iter().any(|cell| wanted(cell)));
+            found.copied().max_by_key(|separator| cells::split(line, *separator).len())
+        };
+        let several =
+            |line: &str, separator: char| cells::has_separator(line, separator).then_some(separator).or(self.separator);
+        let is_number = |cell: &str| {
+            let name = cells::text(cell).unwrap_or_default();
+            !name.is_empty() && self.options.role(name, None) == Role::Number
+        };
+        if let Some(separator) = best(line, &is_number) {
+            let cells = cells::split(line, separator);
+            let layout = Layout::from_headings(self.options, (&cells, &[]), several(line, separator), number + 1);
+            return layout.map(Some).map_err(|why| in_line(number, why));
+        }
+        if let Some(separator) = best(line, &cells::looks_like_pan) {
+            let cells = cells::split(line, separator);
+            let filled = |cells: &[&str]| cells.iter().filter(|cell| !cells::is_empty(cell)).count();
+            if let Some((heading, above)) = &self.above {
+                let names = cells::split(above, separator);
+                if filled(&names) > 1 && filled(&names) >= filled(&cells) {
+                    let layout = Layout::from_headings(self.options, (&names, &cells), Some(separator), number);
+                    return layout.map(Some).map_err(|why| in_line(*heading, why));
+                }
+            }
+            let layout = Layout::from_positions(self.options, &cells, several(line, separator), number);
+            return layout.map(Some).map_err(|why| in_line(number, why));
+        }
+        if separators.iter().any(|separator| cells::has_separator(line, *separator)) {
+            self.above = Some((number, Zeroizing::new(line.to_owned())));
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,326 @@
+//! The first pass over a file, before anything is sent: finds its columns, counts their contents, and looks for signs
+//! that a column is misread.
+
+use super::cells::{CellKind, PanCell, classify, looks_truncated, may_be_truncated};
+use super::columns::{ColumnOptions, in_line, option};
+use super::layout::{HeaderScanner, Layout};
+use super::lines::{Encoding, Line, Lines};
+use super::rows::{LineError, ParsedLine, RowParser, object_in};
+use std::fmt::Display;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tally_cli_support::output::UsageError;
+use tally_domain::Digest;
+use tally_tokenization::pan::{Form, RevealedPan};
+
+/// An unnamed second column is refused if it has fewer than one plausible customer number per this many suspicious
+/// cells. This allows for typos in a column of other data.
+const SUSPICIOUS_RATIO: u64 = 20;
+
+/// The number of significant digits that spreadsheets keep.
+const SPREADSHEET_DIGITS: usize = 15;
+
+/// The maximum number of lines that a dry run lists.
+const LISTED_MAX: usize = 10;
+
+/// The result of the first pass over a file.
+pub struct Survey {
+    /// The settings for parsing the file.
+    pub parser: RowParser,
+    /// The digest of its bytes.
+    pub digest: Digest,
+    /// The character encoding.
+    pub encoding: Encoding,
+    /// How many lines it has.
+    pub lines: u64,
+    /// Statistics about the lines.
+    pub stats: LineStats,
+    /// Whether the separator was detected only inside the table, so that earlier lines may have been counted
+    /// differently.
+    pub separator_found_late: bool,
+}
+
+/// Statistics about a file's lines.
+#[derive(Default)]
+pub struct LineStats {
+    /// The number of rows that will be sent.
+    pub cards: u64,
+    /// The line number and masked PAN of the first valid card.
+    pub first: Option<(u64, String)>,
+    /// The number of lines that will be rejected.
+    pub rejected: u64,
+    /// The first rejected lines, with the reasons.
+    pub first_rejected: Vec<(u64, String)>,
+    /// The first lines without a card: headings, titles, sums.
+    pub skipped: Vec<u64>,
+    /// The number of rows that will be sent although their card number is invalid.
+    invalid_pans: u64,
+    subjects: u64,
+    /// The count of truncated card numbers, and the first line with one.
+    truncated: u64,
+    first_truncated: Option<u64>,
+    /// The count of card numbers that may be truncated.
+    maybe_truncated: u64,
+    cell_kinds: CellKindCounts,
+    /// Lines whose subject is a placeholder such as `NULL`.
+    placeholders: AffectedLines,
+    /// Subjects that look truncated, the count of all subjects long enough to be, and whether one truncation is
+    /// certain.
+    truncated_subjects: AffectedLines,
+    long_subjects: u64,
+    is_certain: bool,
+    /// The count of lines with digits above the table, and the first few of them. They are titles if the table has
+    /// headings.
+    above: u64,
+    first_above: Vec<u64>,
+}
+
+/// The lines that have one kind of error.
+#[derive(Default)]
+struct AffectedLines {
+    first: Option<u64>,
+    count: u64,
+}
+
+impl AffectedLines {
+    fn add(&mut self, line: u64) {
+        self.first.get_or_insert(line);
+        self.count += 1;
+    }
+
+    /// The first line, and how many more there are.
+    fn to_text(&self) -> Option<String> {
+        let first = self.first?;
+        Some(if self.count == 1 {
+            format!("line {first}")
+        } else {
+            format!("line {first} and {} more", self.count - 1)
+        })
+    }
+}
+
+/// Counts, by apparent content, of the second-column cells that are assumed to be customer numbers.
+#[derive(Default)]
+struct CellKindCounts {
+    codes: u64,
+    expiries: u64,
+    brands: u64,
+    others: u64,
+}
+
+impl CellKindCounts {
+    fn count(&mut self, kind: CellKind) {
+        match kind {
+            CellKind::Code => self.codes += 1,
+            CellKind::Expiry => self.expiries += 1,
+            CellKind::Brand => self.brands += 1,
+            CellKind::Empty => {}
+            CellKind::Other => self.others += 1,
+        }
+    }
+
+    /// Fails if the cells look like verification codes, dates or brands instead of customer numbers.
+    fn check(&self) -> Result<(), UsageError> {
+        let Self { codes, expiries, brands, others } = *self;
+        if others * SUSPICIOUS_RATIO >= (codes + expiries + brands).max(1) {
+            return Ok(());
+        }
+        let all = [
+            (
+                codes,
+                "contains only numbers of up to four digits, like verification codes, which must not be stored: \
+                 remove it from the file",
+            ),
+            (expiries, "appears to contain expiry dates: skip it with --ignore-column 2"),
+            (brands, "contains card brands: skip it with --ignore-column 2"),
+        ];
+        match all.into_iter().max_by_key(|(count, _)| *count) {
+            Some((1.., message)) => Err(UsageError(format!(
+                "the second column has no heading and {message}. If they are customer IDs, pass --subject-column 2"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Survey {
+    /// Returns an upper bound on the number of rows that will be sent.
+    pub fn rows(&self) -> u64 {
+        if self.separator_found_late { self.lines } else { self.stats.cards }
+    }
+}
+
+impl LineStats {
+    /// Returns the number of valid cards.
+    pub fn good(&self) -> u64 {
+        self.cards - self.invalid_pans
+    }
+
+    /// Returns whether any card has a subject.
+    pub fn has_subjects(&self) -> bool {
+        self.subjects > 0
+    }
+
+    fn count(&mut self, number: u64, read: ParsedLine, by_position: bool) {
+        match read {
+            ParsedLine::Empty => {}
+            ParsedLine::Skipped => {
+                if self.skipped.len() < LISTED_MAX {
+                    self.skipped.push(number);
+                }
+            }
+            ParsedLine::Card(card) => {
+                self.cards += 1;
+                self.subjects += u64::from(card.subject.is_some());
+                if let Some(subject) = &card.subject {
+                    self.count_subject(number, subject.as_str());
+                    if by_position {
+                        self.cell_kinds.count(classify(subject.as_str()));
+                    }
+                }
+                match card.number {
+                    PanCell::Card(pan) => {
+                        self.maybe_truncated += u64::from(may_be_truncated(&pan));
+                        if self.first.is_none()
+                            && let RevealedPan::Masked(part) = pan.reveal(Form::Masked)
+                        {
+                            self.first = Some((number, part));
+                        }
+                    }
+                    PanCell::Invalid(_, why) => {
+                        self.invalid_pans += 1;
+                        self.refuse(number, &why);
+                    }
+                    PanCell::Truncated => self.refuse(number, &LineError::Truncated),
+                }
+            }
+            ParsedLine::Rejected(LineError::NoCard) => {
+                self.above += 1;
+                if self.first_above.len() < LISTED_MAX {
+                    self.first_above.push(number);
+                }
+            }
+            ParsedLine::Rejected(bad) => {
+                match &bad {
+                    LineError::PlaceholderSubject => self.placeholders.add(number),
+                    LineError::SubjectTruncated => {
+                        self.truncated_subjects.add(number);
+                        (self.long_subjects, self.is_certain) = (self.long_subjects + 1, true);
+                    }
+                    LineError::Truncated => {
+                        self.truncated += 1;
+                        self.first_truncated.get_or_insert(number);
+                    }
+                    LineError::Subject { kind, .. } if by_position => self.cell_kinds.count(*kind),
+                    _ => {}
+                }
+                self.refuse(number, &bad);
+            }
+        }
+    }
+
+    /// Counts long numeric subjects and those that end in zeros. If the zeros are a coincidence, other subjects will
+    /// not have them.
+    fn count_subject(&mut self, number: u64, subject: &str) {
+        if subject.len() > SPREADSHEET_DIGITS && subject.bytes().all(|b| b.is_ascii_digit()) {
+            self.long_subjects += 1;
+            if looks_truncated(subject) {
+                self.truncated_subjects.add(number);
+                self.is_certain |= subject.len() > SPREADSHEET_DIGITS + 1;
+            }
+        }
+    }
+
+    /// Checks that the subject column really identifies cardholders.
+    fn check_subjects(&self, parser: &RowParser) -> Result<(), UsageError> {
+        let (name, place) = parser.subject();
+        if let Some(lines) = self.placeholders.to_text() {
+            return Err(UsageError(format!(
+                "{lines}: the customer ID is a placeholder such as `NULL` or `-`. All these cards would belong to \
+                 one customer, and be deleted together: leave such cells empty, or skip the column with {}",
+                option("ignore", name, place)
+            )));
+        }
+        let are_truncated = self.truncated_subjects.count * 2 > self.long_subjects
+            && (self.is_certain || self.truncated_subjects.count > 1);
+        match self.truncated_subjects.to_text().filter(|_| are_truncated && parser.options.subject_column.is_none()) {
+            Some(lines) => Err(UsageError(format!(
+                "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the \
+                 rest with 0, so different customers get the same ID. Format the column as text in the original \
+                 data, and export it again. If the IDs are correct, pass {}",
+                option("subject", name, place)
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn refuse(&mut self, number: u64, why: &dyn Display) {
+        self.rejected += 1;
+        if self.first_rejected.len() < LISTED_MAX {
+            self.first_rejected.push((number, why.to_string()));
+        }
+    }
+
+    /// Checks that the file can be imported. If it has truncated numbers, possibly truncated ones are rejected too.
+    fn validate(mut self, parser: &RowParser) -> Result<Self, UsageError> {
+        self.cell_kinds.check()?;
+        self.check_subjects(parser)?;
+        let above = std::mem::take(&mut self.first_above);
+        if parser.layout.as_ref().is_some_and(Layout::has_headings) {
+            self.skipped.extend(above);
+            self.skipped.sort_unstable();
+        } else {
+            self.rejected += self.above;
+            self.first_rejected.splice(0..0, above.into_iter().map(|line| (line, LineError::NoCard.to_string())));
+        }
+        if let Some(first) = self.first_truncated {
+            let (truncated, good) =
+                (self.truncated + self.maybe_truncated, self.cards - self.invalid_pans - self.maybe_truncated);
+            if truncated > good {
+                let more = if truncated == 1 { String::new() } else { format!(" and {} more", truncated - 1) };
+                return Err(UsageError(format!(
+                    "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 digits and \
+                     replaces the rest with 0, so they cannot be recovered from this file. Format the column as text \
+                     in the original data, and export it again"
+                )));
+            }
+            self.cards -= self.maybe_truncated;
+            self.rejected += self.maybe_truncated;
+        }
+        match (self.good(), self.first_rejected.first()) {
+            (0, Some((line, why))) => Err(UsageError(format!("no line of the file can be read. Line {line}: {why}"))),
+            (0, None) => Err(UsageError("there is no card number in the file".into())),
+            _ if parser.options.subject_column.is_some() && self.subjects == 0 => {
+                Err(UsageError("--subject-column matches no data in the file".into()))
+            }
+            _ => Ok(self),
+        }
+    }
+}
+
+/// Reads a file to its end.
+///
+/// # Errors
+/// [`UsageError`] if the file must not be imported, with the reason and the remedy.
+pub fn survey(source: impl io::Read, options: &ColumnOptions, read: &AtomicU64) -> anyhow::Result<Survey> {
+    let (mut lines, mut scanner, mut stats) = (Lines::new(source), HeaderScanner::new(options), LineStats::default());
+    let mut separator_found_late = false;
+    let mut parser = RowParser { options: options.clone(), layout: None, objects: None, has_truncation: false };
+    while let Some(Line { number, text }) = lines.next()? {
+        read.store(lines.read(), Ordering::Relaxed);
+        let text = text.as_ref().map(|text| text.as_str());
+        let is_object = text.is_some_and(|text| object_in(text).is_some());
+        match (&mut parser.layout, text) {
+            (_, Some(_)) if is_object => drop(parser.objects.get_or_insert(number)),
+            (Some(layout), Some(text)) => separator_found_late |= layout.detect_separator(text),
+            (None, Some(text)) => parser.layout = scanner.scan_line(number, text)?,
+            (_, None) => {}
+        }
+        let by_position = !is_object && parser.layout.as_ref().is_some_and(|layout| layout.by_position);
+        stats.count(number, parser.line(number, text).map_err(|why| in_line(number, why))?, by_position);
+    }
+    let stats = stats.validate(&parser)?;
+    parser.has_truncation = stats.first_truncated.is_some();
+    let (encoding, lines_read) = (lines.encoding(), lines.count());
+    Ok(Survey { parser, digest: lines.digest(), encoding, lines: lines_read, stats, separator_found_late })
+}

@@ -1,0 +1,239 @@
+//! Formats requests that are pending approval.
+
+use crate::clock::now;
+use crate::formatting::{remaining_time, utc};
+use crate::output::{CommandOutput, Printer, field};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use tally_client::{ApprovalInfo, Client, PathInfo, PendingInfo};
+use tally_domain::UnixMillis;
+
+/// `tally approvals`
+#[derive(Debug, clap::Args)]
+pub struct Approvals {
+    /// Also list the requests that can no longer be approved because they were rejected, were denied or have expired.
+    #[arg(long)]
+    all: bool,
+}
+
+impl Approvals {
+    /// Lists the requests known to any endpoint. JSON output also includes each request's summary and approvers.
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
+        let now = crate::clock::now();
+        let (mut listed, finished): (Vec<_>, Vec<_>) =
+            all_requests(client, self.all).await?.into_iter().partition(|p| is_pending(p, now));
+        let omitted = if self.all { 0 } else { finished.len() };
+        if self.all {
+            listed.extend(finished);
+        }
+        if out.is_json() {
+            for one in &mut listed {
+                // A request that has just ended is listed without these details.
+                if let Ok(detailed) = client.summary(one.request_id).await {
+                    (one.summary, one.approvers) = (detailed.summary, detailed.approvers);
+                }
+            }
+        }
+        Ok(listing(&listed, omitted, now))
+    }
+}
+
+/// Whether the request is still pending approval, or is approved but not yet signed.
+fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
+    ["waiting", "approved"].contains(&p.state.as_str()) && now < p.expires_at
+}
+
+fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOutput {
+    let mut lines: Vec<_> = listed.iter().map(|p| line(p, now)).collect();
+    if lines.is_empty() {
+        lines.push("no requests are pending approval".into());
+    }
+    if omitted > 0 {
+        lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
+    }
+    let requests: Vec<_> = listed.iter().map(to_json).collect();
+    CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
+}
+
+async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingInfo>> {
+    let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
+    let fetch = async |one: Client| if all { one.once().pending_and_ended().await } else { one.once().pending().await };
+    let responses = join_all(nodes.map(fetch)).await;
+    let (mut all_requests, mut answered, mut last_error) = (BTreeMap::new(), false, None);
+    for response in responses {
+        match response {
+            Ok(pending) => {
+                answered = true;
+                for one in pending {
+                    all_requests.entry((one.expires_at, one.request_id)).or_insert(one);
+                }
+            }
+            Err(error) => last_error = Some(error),
+        }
+    }
+    if let Some(error) = last_error.filter(|_| !answered) {
+        return Err(error.into());
+    }
+    Ok(all_requests.into_values().collect())
+}
+
+fn line(p: &PendingInfo, now: UnixMillis) -> String {
+    let missing: Vec<_> = p.needs.iter().filter_map(|paths| paths.first()).map(missing).collect();
+    let why = blocking_reason(p).map(|why| format!(", {why}")).unwrap_or_default();
+    let state = if p.expires_at <= now {
+        if ["rejected", "cancelled"].contains(&p.state.as_str()) { p.state.clone() } else { "expired".into() }
+    } else if missing.is_empty() {
+        format!("{}{why}", p.state)
+    } else {
+        format!("needs {}", missing.join(" and "))
+    };
+    format!("{}  {:<16} {:<16} until {}  {state}", p.request_id, p.key.as_str(), p.client.as_str(), utc(p.expires_at))
+}
+
+fn missing(path: &PathInfo) -> String {
+    let quorums: Vec<_> = path.missing.iter().map(|(group, count)| format!("{count} of {group}")).collect();
+    quorums.join(", ")
+}
+
+/// Explains why the request is denied, or not yet signed despite enough approvals.
+fn blocking_reason(p: &PendingInfo) -> Option<String> {
+    let mut why = p.reason.clone()?;
+    if p.state == "approved" {
+        why.insert_str(0, "not signed yet: ");
+    }
+    if let Some(limit) = &p.limit {
+        why.push_str(&format!(", limit {limit} has too little budget left"));
+    }
+    if let Some(at) = p.room_at {
+        why.push_str(&format!("; available in {}", remaining_time(at.0.saturating_sub(now().0))));
+    }
+    Some(why)
+}
+
+/// Maximum width of client-supplied text. If the terminal wrapped it, the continuation could be mistaken for our own
+/// output.
+const QUOTED_COLUMNS: usize = 72;
+
+/// Formats the summary for the approver. Long quoted lines continue after a `+`.
+pub fn summary_lines(summary: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for line in summary.lines() {
+        let Some(quoted) = line.strip_prefix("  > ") else {
+            lines.push(format!("  | {line}"));
+            continue;
+        };
+        let (mut row, mut columns, mut mark) = (String::new(), 0, '>');
+        for c in quoted.chars() {
+            // From Hangul on characters may be twice as wide.
+            let width = if c < '\u{1100}' { 1 } else { 2 };
+            if columns + width > QUOTED_COLUMNS {
+                lines.push(format!("  |   {mark} {}", std::mem::take(&mut row)));
+                (columns, mark) = (0, '+');
+            }
+            columns += width;
+            row.push(c);
+        }
+        lines.push(format!("  |   {mark} {row}"));
+    }
+    lines
+}
+
+/// Formats a pending request with its deadline and missing approvals.
+pub fn pending_lines(p: &PendingInfo) -> Vec<String> {
+    let mut lines = summary_lines(&p.summary);
+    lines.push(field("until", utc(p.expires_at)));
+    lines.extend(blocking_reason(p).map(|why| field(&p.state, why)));
+    lines.extend(missing_lines(p));
+    lines
+}
+
+/// Formats the missing approvals for each rule that could permit the request.
+pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
+    let mut lines = Vec::new();
+    for paths in &p.needs {
+        let all: Vec<_> = paths.iter().map(|path| format!("{} (rule {})", missing(path), path.rule)).collect();
+        lines.push(field("missing", all.join(", or ")));
+    }
+    lines
+}
+
+/// Formats the approvers' decisions.
+pub fn decision_lines(decisions: &[ApprovalInfo]) -> Vec<String> {
+    decisions.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
+}
+
+/// Returns the approvers' decisions as JSON.
+pub fn decisions_json(decisions: &[ApprovalInfo]) -> Value {
+    let one = |s: &ApprovalInfo| json!({ "person": s.person.as_str(), "verdict": s.verdict, "at": utc(s.at) });
+    decisions.iter().map(one).collect()
+}
+
+/// Returns a pending request as JSON.
+pub fn to_json(p: &PendingInfo) -> Value {
+    let quorums = |all: &[(String, u32)]| -> Value {
+        all.iter().map(|(group, count)| json!({ "group": group, "persons": count })).collect()
+    };
+    let path = |p: &PathInfo| json!({ "rule": p.rule, "needed": quorums(&p.needed), "missing": quorums(&p.missing) });
+    let needs: Vec<Value> = p.needs.iter().map(|paths| paths.iter().map(path).collect()).collect();
+    json!({
+        "request_id": p.request_id.to_string(), "tenant": p.tenant.as_str(), "client": p.client.as_str(),
+        "key": p.key.as_str(), "state": p.state, "reason": p.reason,
+        "limit": p.limit, "room_at_ms": p.room_at.map(|at| at.0), "summary": p.summary,
+        "summary_digest": p.summary_digest.to_string(), "intent_digest": p.intent_digest.to_string(),
+        "bundle": p.bundle.to_string(), "owner": p.owner.as_str(), "expires_at": utc(p.expires_at),
+        "expires_at_ms": p.expires_at.0, "needs": needs, "said": decisions_json(&p.said),
+        "approvers": p.approvers.iter().map(|(approver, _)| approver.as_str()).collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::agree::tests::{agreed_on, view_from};
+    use super::*;
+
+    fn request(state: &str, expires_at: u64) -> PendingInfo {
+        agreed_on(view_from("node-1", "pay bob"), |p| {
+            p.state = state.into();
+            p.expires_at = UnixMillis(expires_at);
+        })
+        .request
+    }
+
+    #[test]
+    fn request_is_pending_only_while_it_can_still_be_signed() {
+        let now = UnixMillis(10);
+        for (state, expires_at, expected) in [
+            ("waiting", 11, true),
+            ("approved", 11, true),
+            ("waiting", 10, false),
+            ("rejected", 11, false),
+            ("denied", 11, false),
+        ] {
+            assert_eq!(is_pending(&request(state, expires_at), now), expected, "{state} {expires_at}");
+        }
+        assert!(line(&request("waiting", 10), now).ends_with("expired"));
+        // When asked for ended requests, a node reports the `expired` state itself.
+        assert!(!is_pending(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
+        for state in ["rejected", "cancelled"] {
+            assert!(line(&request(state, 10), now).ends_with(state));
+        }
+    }
+
+    #[test]
+    fn long_text_is_wrapped_before_the_terminal_wraps_it() {
+        let text = format!("client a asks\n  > {}{}\n  > b", "a".repeat(72), "  | agreed by");
+        let rows = [&format!("  |   > {}", "a".repeat(72)), "  |   +   | agreed by", "  |   > b"];
+        assert_eq!(summary_lines(&text)[1..], rows);
+        assert_eq!(summary_lines(&format!("  > {}", "\u{4e2d}".repeat(37))).len(), 2);
+    }
+
+    #[test]
+    fn list_reports_number_of_omitted_entries() {
+        let now = UnixMillis(0);
+        let text = |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, omitted, now));
+        assert!(text(&[], 0).contains("no requests are pending approval") && !text(&[], 0).contains("--all"));
+        assert!(text(&[], 2).contains("2 rejected, denied or expired: see them with --all"));
+        assert!(text(&[request("waiting", 1)], 0).contains("pay bob"));
+    }
+}

@@ -1,0 +1,42 @@
+//! A bundle from a directory, or from the file of a signed one.
+
+use crate::bundle;
+use crate::input;
+use std::path::Path;
+use tally_domain::UnixMillis;
+use tally_policy::{Bundle, Files, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
+
+/// A bundle, its files, and the envelope where it has one.
+pub struct LoadedBundle {
+    /// The parsed bundle.
+    pub bundle: Bundle,
+    /// The files that it was parsed from.
+    pub files: Files,
+    /// The envelope, unless the bundle was read from a directory.
+    pub signed: Option<SignedBundle>,
+}
+
+/// Reads a directory or a file. The caller must check a signed bundle's signatures and validity if it relies on them.
+pub fn load(path: &Path) -> anyhow::Result<LoadedBundle> {
+    if path.is_dir() {
+        let files = bundle::files(path)?;
+        let bundle = bundle::load(path, &files)?;
+        return Ok(LoadedBundle { bundle, files, signed: None });
+    }
+    let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
+    from_bytes(&bytes, &path.display().to_string())
+}
+
+/// Parses a signed bundle. `name` identifies its origin in error messages.
+pub fn from_bytes(bytes: &[u8], name: &str) -> anyhow::Result<LoadedBundle> {
+    let with_name = |e| anyhow::anyhow!("{name}: {e}");
+    let signed = SignedBundle::from_bytes(bytes).map_err(with_name)?;
+    let bundle = signed.verify(Trust::Reopened(signed.digest()), UnixMillis(0)).map_err(with_name)?;
+    Ok(LoadedBundle { bundle, files: signed.files().map_err(with_name)?, signed: Some(signed) })
+}
+
+/// Reads the file of a signed bundle.
+pub fn signed(path: &Path) -> anyhow::Result<SignedBundle> {
+    let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
+    SignedBundle::from_bytes(&bytes).map_err(|e| anyhow::anyhow!("{}: {e}", path.display()))
+}

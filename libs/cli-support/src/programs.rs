@@ -1,0 +1,42 @@
+//! The other programs of this installation.
+
+use crate::output::UsageError;
+use anyhow::{Context as _, bail};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tally_domain::dsse::VerifyingKey;
+
+/// Locates a program: at the path given with `option`, next to this program, or on the PATH.
+pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
+    if let Some(path) = given {
+        let found = path.is_file().then(|| std::path::absolute(path));
+        let found = found.ok_or_else(|| UsageError(format!("{} is not a file", path.display())))?;
+        return found.context("cannot determine the current directory");
+    }
+    let beside = std::env::current_exe().ok().and_then(|me| Some(me.parent()?.join(name)));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
+    let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
+    let missing = format!(
+        "the program `{name}` was not found next to `tally` or on the PATH; pass {option} PATH, or install the Cargo \
+         package {name}"
+    );
+    found.ok_or_else(|| UsageError(missing).into())
+}
+
+/// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
+pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
+    #[derive(serde::Deserialize)]
+    struct InitOutput {
+        identity: String,
+    }
+    let run = Command::new(tallyd).arg("--config").arg(config).arg("--init").output();
+    let output = run.with_context(|| format!("cannot run {}", tallyd.display()))?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        bail!("{} --init failed for {}: {}", tallyd.display(), config.display(), why.trim());
+    }
+    let message = || format!("{} --init printed no identity", tallyd.display());
+    let response: InitOutput = serde_json::from_slice(&output.stdout).with_context(message)?;
+    VerifyingKey::parse(&response.identity).with_context(message)
+}

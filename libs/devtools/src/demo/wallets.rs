@@ -1,0 +1,67 @@
+//! The steps with Bitcoin and Solana.
+
+use super::approve::{VALID_MS, approver_key, expect_pending, expect_refusal, signed};
+use super::tour::{StepReport, Tour, create};
+use crate::dev::samples::{self, Change};
+use anyhow::{Context as _, ensure};
+use tally_cli_support::approve::decide;
+use tally_cli_support::crosscheck;
+use tally_cli_support::public_key::wallet;
+use tally_client::RequestParams;
+use tally_domain::approval::Verdict;
+use tally_domain::solana::SolanaTransaction;
+use tally_domain::{DerivationPath, Network, Purpose, Reason, Scheme};
+
+/// Pays two vendors from two UTXOs. The same transaction with its change sent elsewhere is refused.
+pub async fn bitcoin(tour: &Tour) -> StepReport {
+    let client = tour.client()?;
+    let (btc, _) = create(client, "btc", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+    let wallet = wallet(&btc, &DerivationPath::default())?;
+    let pay = |change| -> anyhow::Result<_> {
+        let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
+        Ok(client.seal(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
+    };
+    let (honest, stolen) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
+    let facts = client.simulate(&honest, None).await?.facts;
+    let expected = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
+    ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
+    let signed = client.sign(&honest).await?;
+    crosscheck::verify(honest.intent(), &signed)?;
+    let id = signed.transaction_id.context("the transaction is not complete")?;
+    let refused = expect_refusal(client, &stolen).await?;
+    ensure!(refused.reason == Reason::TxUnsafe, "refused for {}", refused.reason.as_str());
+    Ok(vec![
+        facts,
+        format!("PERMITTED by rule {}: {} signatures, ready to send as {id}", signed.rule, signed.signatures.len()),
+        format!(
+            "with the change sent elsewhere: DENIED TX_UNSAFE, {}",
+            refused.metadata.get("detail").context("no detail")?
+        ),
+    ])
+}
+
+/// Sends a 2500 USDC transfer with a durable nonce. It stays pending until it has two approvals.
+pub async fn solana(tour: &Tour) -> StepReport {
+    let client = tour.client()?;
+    let (sol, _) = create(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
+    let transaction = samples::usdc_transfer(&wallet(&sol, &DerivationPath::default())?, 2_500)?;
+    let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
+    let intent = client.seal(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
+    let (id, missing) = (intent.request_id(), expect_pending(client, &intent).await?);
+    let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
+    ensure!(
+        ["2500 USDC", "DOES NOT EXPIRE"].iter().all(|part| agreed.text().contains(part)),
+        "the summary is {:?}",
+        agreed.text()
+    );
+    expect_pending(client, &intent).await?;
+    decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
+    let signed = signed(client, id).await?;
+    crosscheck::verify(intent.intent(), &signed)?;
+    let sent = signed.transaction_id.context("the transaction is not complete")?;
+    Ok(vec![
+        format!("2500 USDC: NEEDS APPROVAL, {missing}; alice and bob approve:"),
+        agreed.text().into(),
+        format!("PERMITTED by rule {}, verified by AWS-LC, ready to send as {sent}", signed.rule),
+    ])
+}

@@ -1,0 +1,53 @@
+//! `tally dev`: a development cluster on one machine. Each node has its own directory, software HSM and log.
+
+pub(crate) mod cluster;
+pub(crate) mod console;
+pub(crate) mod files;
+pub(crate) mod init;
+mod pids;
+pub(crate) mod ports;
+mod recovery;
+pub(crate) mod replace;
+pub(crate) mod samples;
+mod softhsm;
+pub(crate) mod up;
+
+use std::path::PathBuf;
+use tally_cli_support::output::{CommandOutput, Printer};
+use tally_cli_support::profile::ProfileArg;
+
+/// `tally dev ...`
+#[derive(Debug, clap::Subcommand)]
+pub enum Dev {
+    /// Create a development cluster: certificates, software HSMs, configurations, a policy and a client profile.
+    Init(init::Init),
+    /// Run all nodes of a development cluster until you press Ctrl-C.
+    Up(up::Up),
+    /// Replace one node with a new one while the other nodes keep running.
+    ///
+    /// The command deletes the old node's directory and software HSM.
+    Replace(replace::Replace),
+    /// Write sample Bitcoin or Solana transactions for a key.
+    ///
+    /// The transactions spend coins that do not exist. Use them to try `tally sign` without a wallet.
+    Samples(samples::Samples),
+    /// Stop the nodes that `tally dev up` or `tally demo --keep` left running.
+    Down {
+        /// The directory of the cluster.
+        #[arg(long)]
+        dir: PathBuf,
+    },
+}
+
+impl Dev {
+    /// Runs the command.
+    pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
+        match self {
+            Self::Init(init) => init.run(),
+            Self::Up(up) => up.run(out).await,
+            Self::Replace(replace) => replace.run(out).await,
+            Self::Samples(samples) => samples.run(profile).await,
+            Self::Down { dir } => pids::down(&dir).await,
+        }
+    }
+}

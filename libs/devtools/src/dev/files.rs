@@ -1,0 +1,392 @@
+//! The text files of a development cluster.
+
+use alloy_primitives::U256;
+use std::fmt::Write as _;
+use std::path::Path;
+use tally_chains::{erc20_transfer_input, parse_evm_address};
+use tally_domain::facts::Amount;
+use tally_domain::roster::NodeRole;
+
+pub use tally_cli_support::disk::Mode;
+
+/// Name of the cluster.
+pub const CLUSTER: &str = "dev";
+/// The client's tenant.
+pub const TENANT: &str = "acme";
+/// The one client.
+pub const CLIENT: &str = "payouts-1";
+/// A vendor on the list: the second account of every local EVM node (Anvil, Hardhat).
+pub const VENDOR: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+/// A second vendor on the list.
+pub const SECOND_VENDOR: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
+/// USDC on Ethereum.
+pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
+
+/// Vendors on Bitcoin, from the BIP-173 and BIP-86 test vectors. Their private keys are publicly known.
+pub const BITCOIN_VENDORS: [&str; 2] =
+    ["bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", "bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr"];
+/// A vendor on Solana: the first key of RFC 8032's vectors.
+pub const SOLANA_VENDOR: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
+/// USDC on Solana.
+pub const USDC_MINT: &str = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v";
+
+/// One USDC in its smallest unit.
+pub const USDC_UNIT: u64 = 1_000_000;
+
+/// `bundle.toml`
+pub const BUNDLE: &str = "version = 1\nedition = 2\n";
+
+/// `assets.toml`
+pub const ASSETS: &str = r#"[[asset]]
+symbol = "ETH"
+chain = "eip155:1"
+decimals = 18
+
+[[asset]]
+symbol = "USDC"
+chain = "eip155:1"
+contract = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48"
+decimals = 6
+
+[[asset]]
+symbol = "BTC"
+chain = "bip122:000000000019d6689c085ae165831e93"
+decimals = 8
+
+[[asset]]
+symbol = "SOL"
+chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
+decimals = 9
+
+[[asset]]
+symbol = "USDC"
+chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
+contract = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
+decimals = 6
+
+[[asset]]
+symbol = "regtestBTC"
+chain = "bip122:0f9188f13cb7b2c71f2a335e3a4fc328"
+decimals = 8
+
+[[asset]]
+symbol = "devnetSOL"
+chain = "solana:EtWTRABZaYq6iMfeYKouRu166VU2xqa1"
+decimals = 9
+"#;
+
+/// `networks.toml`
+pub const NETWORKS: &str = r#"# Bitcoin and Solana transactions do not name their network, so each key belongs to one.
+
+[[key]]
+name = "btc"
+network = "bitcoin"
+
+[[key]]
+name = "sol"
+network = "solana"
+
+[[key]]
+name = "btc-regtest"
+network = "bitcoin-regtest"
+
+[[key]]
+name = "sol-devnet"
+network = "solana-devnet"
+"#;
+
+/// The risk engine: its name, its model, and where its key is below the cluster's directory.
+pub const RISK: &str = "risk";
+pub const RISK_MODEL: &str = "demo-1";
+pub const RISK_KEY: &str = "risk.key";
+
+/// `sources.toml`, with the risk engine's public key.
+pub fn risk_providers(key: &str) -> String {
+    format!(
+        "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
+         keys = [\"{key}\"]\nmodels = [\"{RISK_MODEL}\"]\nmax_score = 100\n"
+    )
+}
+
+/// The velocity limit that the demo exhausts, in whole units. See [`LIMITS`].
+pub const VENDOR_DAILY_LIMIT: u64 = 5_000;
+
+/// `limits.toml`
+pub const LIMITS: &str = r#"# Velocity limits. They apply regardless of the permitting rule and the signing nodes, and are counted over any 24 hours.
+
+[[limit]]
+id = "vendor-usdc-day"
+key = "hot"
+asset = "USDC"
+max = "5_000"
+per = "24h"
+by = ["to"]
+
+[[limit]]
+id = "btc-day"
+key = "btc"
+asset = "BTC"
+max = "1"
+per = "24h"
+"#;
+
+/// `lists/vendors.txt`
+pub const VENDORS: &str = "\
+# Payees that need no approval for small amounts. The second and third accounts of every local EVM node.
+0x70997970C51812dc3A010C7d01b50e0d17dc79C8 = Hosting vendor
+0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC
+# Addresses from published test vectors. Their private keys are publicly known.
+bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 = Paper vendor
+bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr = Ink vendor
+FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor
+";
+
+/// `policy.cedar`
+pub const POLICY: &str = include_str!("policy.cedar");
+
+/// The approvers. The last one operates the client, and so cannot approve its requests.
+pub const APPROVERS: [&str; 3] = ["alice", "bob", "carol"];
+
+/// `groups.toml`, with the approvers' public keys in the order of [`APPROVERS`].
+pub fn groups(keys: &[String]) -> String {
+    let mut text = String::from("# The approvers for rules with @approvals. Their keys are in client/people/.\n");
+    for (name, key) in APPROVERS.iter().zip(keys) {
+        // Writing to a String cannot fail.
+        let _ = write!(text, "\n[[person]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
+    }
+    let names: Vec<_> = APPROVERS.iter().map(|name| format!("\"{name}\"")).collect();
+    let _ = write!(
+        text,
+        "clients = [\"{CLIENT}\"]    # carol operates this client, so she cannot approve its requests\n\n[[group]]\n\
+         name = \"treasury\"\npersons = [{}]\n",
+        names.join(", ")
+    );
+    text
+}
+
+/// The details of a node that go into the roster.
+pub struct NodeEntry {
+    /// `node-1`
+    pub name: String,
+    /// Signer or witness.
+    pub role: NodeRole,
+    /// `127.0.0.1:7101`
+    pub address: String,
+    /// `ed25519:<hex>`
+    pub identity: String,
+    /// The hash of the public key in the node's TLS certificate.
+    pub spki_sha256: String,
+}
+
+/// The admins. Any two of them can sign a bundle.
+pub const ADMINS: [&str; 3] = ["alice", "bob", "carol"];
+
+/// `roster.toml`; `admins` are the public keys of [`ADMINS`].
+pub fn roster(nodes: &[NodeEntry], intent_key: &str, client_spki_sha256: &str, admins: &[String]) -> String {
+    let mut text = format!("cluster = \"{CLUSTER}\"\nadmins_needed = 2\n");
+    for node in nodes {
+        // Writing to a String cannot fail.
+        let _ = write!(
+            text,
+            "\n[[node]]\nname = \"{}\"\nrole = \"{}\"\naddress = \"{}\"\nidentity = \"{}\"\ntls_spki_sha256 = \"{}\"\n",
+            node.name,
+            node.role.as_str(),
+            node.address,
+            node.identity,
+            node.spki_sha256
+        );
+    }
+    let _ = write!(
+        text,
+        "\n[[client]]\nid = \"{CLIENT}\"\ntenant = \"{TENANT}\"\nintent_key = \"{intent_key}\"\n\
+         tls_spki_sha256 = [\"{client_spki_sha256}\"]\ngroups = [\"payouts\", \"operators\", \"auditors\"]\n"
+    );
+    for (name, key) in ADMINS.iter().zip(admins) {
+        let _ = write!(text, "\n[[admin]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
+    }
+    text
+}
+
+/// `node.toml`; `module` is the PKCS#11 module, TOML-quoted here because it is a path of this machine.
+pub fn node(name: &str, address: &str, module: &Path, serial: &str) -> String {
+    let module = toml::Value::String(module.display().to_string());
+    format!(
+        r#"cluster = "{CLUSTER}"
+name = "{name}"
+mode = "development"
+listen = "{address}"
+data_dir = "data"
+
+[tls]
+ca = "../ca.pem"
+cert = "node.pem"
+key = "node.key"
+
+[hsm]
+module = {module}
+token_label = "tally-{name}"
+token_serial = "{serial}"
+pin_file = "pin"
+workers = 2
+env = {{ SOFTHSM2_CONF = "softhsm2.conf" }}
+
+[recovery]
+key = "../custodians/{name}/recovery-key.pem"
+medium = "../backups/{name}"
+
+[log]
+format = "text"
+level = "info"
+"#
+    )
+}
+
+/// The section appended to `node.toml` once there is a policy.
+pub fn policy_section(digest: &str, file: &str) -> String {
+    format!("\n[policy]\npinned = \"sha256:{digest}\"\nbundle = \"{file}\"\n")
+}
+
+/// `profile.toml`
+pub fn profile(addresses: &[String]) -> String {
+    tally_cli_support::profile::to_toml([TENANT, CLIENT, CLUSTER], addresses, "../ca.pem")
+}
+
+/// `examples/usdc-<whole>.json`: a transfer to the vendor, as `tally sign --evm-tx` reads it.
+pub fn usdc_transfer(whole: u64) -> anyhow::Result<String> {
+    let amount = U256::from(whole) * U256::from(USDC_UNIT);
+    let input = erc20_transfer_input(parse_evm_address(VENDOR)?, Amount(amount.to_be_bytes()));
+    Ok(format!(
+        r#"{{
+  "chainId": 1,
+  "nonce": 0,
+  "maxPriorityFeePerGas": "1000000000",
+  "maxFeePerGas": "20000000000",
+  "gasLimit": 100000,
+  "to": "{USDC}",
+  "value": "0",
+  "input": "0x{}"
+}}
+"#,
+        hex::encode(input)
+    ))
+}
+
+/// Writes a new file of text.
+pub fn write(path: &Path, text: &str, mode: Mode) -> anyhow::Result<()> {
+    tally_cli_support::disk::create(path, text, mode)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+    use tally_chains::decode;
+    use tally_domain::{ClientId, KeyName, PayloadKind, Scheme, UnixMillis};
+    use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
+
+    fn bundle() -> tally_policy::Bundle {
+        let key = |seed: u8| tally_domain::dsse::SigningKey::ed25519(&[seed; 32]).verifying_key().to_string();
+        let node = |i: u8, role| NodeEntry {
+            name: format!("node-{i}"),
+            role,
+            address: format!("127.0.0.1:710{i}"),
+            identity: key(i),
+            spki_sha256: format!("{i:064x}"),
+        };
+        let nodes = [node(1, NodeRole::Signer), node(2, NodeRole::Signer), node(3, NodeRole::Witness)];
+        let admins = [key(11), key(12), key(13)];
+        let roster = roster(&nodes, &key(9), &format!("{:064x}", 9), &admins);
+        let groups = groups(&[key(21), key(22), key(23)]);
+        let files = [
+            ("groups.toml", groups.as_str()),
+            ("policy.cedar", POLICY),
+            ("assets.toml", ASSETS),
+            ("bundle.toml", BUNDLE),
+            ("roster.toml", &roster),
+            ("limits.toml", LIMITS),
+            ("networks.toml", NETWORKS),
+            ("sources.toml", &risk_providers(&key(31))),
+            ("lists/vendors.txt", VENDORS),
+        ];
+        let files: BTreeMap<_, _> = files.iter().map(|(p, t)| ((*p).to_owned(), t.as_bytes().to_vec())).collect();
+        tally_policy::Bundle::load(&files).unwrap()
+    }
+
+    #[test]
+    fn the_bundle_loads_as_a_node_loads_it() {
+        let summary = bundle().summary();
+        let permits = [
+            "payouts-small",
+            "payouts-large",
+            "eth-small",
+            "payouts-cancel",
+            "retail-payouts",
+            "bitcoin-payouts",
+            "bitcoin-consolidations",
+            "solana-small",
+            "solana-large",
+            "solana-upkeep",
+            "rehearsals",
+            "proofs-of-address",
+            "messages",
+            "bitcoin-messages",
+            "digests",
+            "payroll",
+            "tokens",
+            "operators-create-keys",
+            "operators-change-shares",
+            "operators-retire-keys",
+            "operators-destroy-keys",
+            "vault-keys",
+            "operators-create-keks",
+            "operators-change-keks",
+            "keep-cards",
+            "cards-for-refunds",
+            "cards-for-support",
+            "operators-manage-domains",
+            "operators-freeze",
+            "operators-unfreeze",
+            "operators-veto",
+        ];
+        assert_eq!(summary.permits, permits);
+        assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 5));
+        assert!(VENDORS.contains(VENDOR) && VENDORS.contains(SECOND_VENDOR) && ASSETS.contains(USDC));
+        assert_eq!(summary.limits, ["vendor-usdc-day", "btc-day"]);
+        assert!(LIMITS.replace('_', "").contains(&format!("max = \"{VENDOR_DAILY_LIMIT}\"")));
+    }
+
+    #[test]
+    fn a_transfer_is_bounded_in_amount_and_in_fee() {
+        let (bundle, client, key) = (bundle(), ClientId::parse(CLIENT).unwrap(), KeyName::parse("hot").unwrap());
+        let evaluate = |whole, gas_price: &str| {
+            let tx = usdc_transfer(whole).unwrap().replace("20000000000", gas_price);
+            let payload = tally_cli_support::evm_tx::parse(tx.as_bytes()).unwrap();
+            let scheme = Scheme::EcdsaSecp256k1;
+            let decoded = decode(PayloadKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();
+            let request = DecisionRequest {
+                client: &client,
+                key: &key,
+                action: PolicyAction::Sign(&decoded.facts),
+                attestations: tally_policy::Attestations::None,
+            };
+            match decide(&bundle, &request, UnixMillis(0)) {
+                Decision::Permit { rule } => rule,
+                Decision::Deny(denied) => denied.near_misses.into_iter().next().unwrap().condition,
+                Decision::NeedsApproval(needs) => panic!("{needs:?}"),
+            }
+        };
+        assert_eq!(evaluate(250, "20000000000"), "payouts-small");
+        assert_eq!(evaluate(5_000, "20000000000"), "context.tx.amount.lessThanOrEqual(decimal(\"1000\"))");
+        // 100,000 gas at 500 and at 501 gwei: 0.05 and 0.0501 ETH.
+        assert_eq!(evaluate(250, "500000000000"), "payouts-small");
+        assert_eq!(evaluate(250, "501000000000"), "context.tx.fee.lessThanOrEqual(decimal(\"0.05\"))");
+    }
+
+    #[test]
+    fn example_files_parse_as_transactions() {
+        let payload = tally_cli_support::evm_tx::parse(usdc_transfer(250).unwrap().as_bytes()).unwrap();
+        assert_eq!(payload.chain, "eip155:1");
+        // 250 USDC are 250,000,000 = 0x0ee6b280 units, at the end of the call data, before the empty access list.
+        assert!(hex::encode(&payload.bytes).ends_with("0ee6b280c0"));
+    }
+}

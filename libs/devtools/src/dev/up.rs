@@ -1,0 +1,143 @@
+//! `tally dev up`: runs all nodes until told to stop.
+
+use super::cluster::Cluster;
+use super::{console, pids};
+use anyhow::Context as _;
+use serde_json::json;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tally_cli_support::formatting::shell_quote;
+use tally_cli_support::output::{CommandOutput, Printer, Progress};
+use tally_cli_support::profile;
+use tally_client::{Client, Exit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// The interval between checks for exited nodes.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// `tally dev up`
+#[derive(Debug, clap::Args)]
+pub struct Up {
+    /// The directory of the cluster, as created by `tally dev init`.
+    #[arg(long)]
+    dir: PathBuf,
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
+    #[arg(long)]
+    tallyd: Option<PathBuf>,
+}
+
+impl Up {
+    /// Runs the command.
+    pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
+        pids::ensure_down(&self.dir)?;
+        let client = profile::client(&self.dir.join(profile::DEFAULT))?;
+        ensure_free(&client)?;
+        let mut stop = StopSignal::listen()?;
+        cluster.start_all()?;
+        let starting = Progress::start("starting", None);
+        tokio::select! {
+            ready = cluster.wait_ready(&client) => ready?,
+            () = stop.requested() => return Ok(CommandOutput::empty(Exit::Done)),
+        }
+        drop(starting);
+        out.print_line(&hints(&self.dir, &client, Keys::Unknown));
+        let endpoints: Vec<_> = client.endpoints().collect();
+        out.document(&json!({ "endpoints": endpoints, "dir": self.dir, "console": console::first_url(&self.dir) }));
+        let exit = watch(&mut cluster, &mut stop, out).await?;
+        cluster.stop_all().await?;
+        // `dev replace` may have started nodes too.
+        let _ = pids::down(&self.dir).await?;
+        out.print_line("stopped");
+        Ok(CommandOutput::empty(exit))
+    }
+}
+
+/// Refuses if another program listens where a node is to listen.
+fn ensure_free(client: &Client) -> anyhow::Result<()> {
+    for address in client.endpoints().filter_map(|endpoint| endpoint.strip_prefix("https://")) {
+        if let Err(e) = TcpListener::bind(address)
+            && e.kind() == std::io::ErrorKind::AddrInUse
+        {
+            anyhow::bail!(
+                "another program listens at {address}; stop it, or make a cluster on free ports: \
+                 tally dev init --base-port 0 --dir NEW"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Reports nodes that exit, until all have exited or a stop signal arrives.
+async fn watch(cluster: &mut Cluster, stop: &mut StopSignal, out: Printer) -> anyhow::Result<Exit> {
+    loop {
+        tokio::select! {
+            () = stop.requested() => return Ok(Exit::Done),
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+        for (name, status) in cluster.exited()? {
+            out.print_line(&format!("{name} stopped ({status}); see {name}/tallyd.log"));
+        }
+        if cluster.is_down() && pids::ensure_down(cluster.dir()).is_ok() {
+            return Ok(Exit::Unavailable);
+        }
+    }
+}
+
+/// A listener for Ctrl-C and SIGTERM, active from the moment it is created.
+pub struct StopSignal {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl StopSignal {
+    /// Starts listening. From then on, neither signal terminates the process by itself.
+    pub fn listen() -> anyhow::Result<Self> {
+        let listen = |kind| signal(kind).context("cannot wait for signals");
+        Ok(Self { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
+    }
+
+    /// Waits for either signal.
+    pub async fn requested(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+}
+
+/// Which keys a cluster has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Keys {
+    /// The cluster may have no keys yet.
+    Unknown,
+    /// The cluster has the demo's keys, and its logs have been exported.
+    FromDemo,
+}
+
+/// Returns the nodes' addresses and some commands to try.
+pub fn hints(dir: &Path, client: &Client, keys: Keys) -> String {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let at = |name: &str| shell_quote(&dir.join(name));
+    let mut lines: Vec<_> =
+        client.endpoints().enumerate().map(|(i, e)| format!("node-{} listens at {e}", i + 1)).collect();
+    lines.extend(console::first_url(&dir).map(|page| format!("The console of node-1 is at {page}")));
+    lines.extend(["Try in another terminal:".to_owned(), format!("  export TALLY_PROFILE={}", at(profile::DEFAULT))]);
+    lines.push("  tally node status".into());
+    if keys == Keys::Unknown {
+        lines.push("  tally key create hot --scheme ecdsa-secp256k1 --threshold 2".into());
+        lines.push("  tally key create fast --scheme ed25519 --threshold 2".into());
+    }
+    lines.extend([
+        format!("  tally sign hot --evm-tx {}", at("examples/usdc-250.json")),
+        format!("  tally sign hot --evm-tx {} --valid-for 1h", at("examples/usdc-2500.json")),
+        format!("  tally approvals; tally approve ID --key {}", at("client/people/alice.key")),
+        format!("  tally sign hot --evm-tx {}", at("examples/usdc-5000.json")),
+        "  echo hello | tally sign fast --message -".into(),
+        "  tally request list".into(),
+        format!("  tally audit export --out {}", at("exported")),
+        format!("  tally audit verify {} --bundle {} --verbose", at("exported"), at("policy.bundle")),
+    ]);
+    lines.join("\n")
+}
