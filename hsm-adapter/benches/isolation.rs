@@ -22,10 +22,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{Hsm, IndexKeyId, SealingKeyId, VaultHsm, VaultKey};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
+use tally_ports::Pending;
+use tally_ports::hsm::{Hsm, IndexKeyId, SealingKeyId, VaultHsm, VaultKey};
 
 /// Set in the child process that measures, whose environment has the SoftHSM configuration.
 const DIR: &str = "TALLY_BENCH_DIR";

@@ -2,7 +2,7 @@
 //! is pure: the time is an argument.
 
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::BreakerState;
+use tally_ports::hsm::BreakerState;
 
 /// The number of consecutive device failures that open the breaker. A single failure may be transient.
 const FAILURES_MAX: u32 = 3;

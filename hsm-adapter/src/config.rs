@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// Maximum number of workers. HSMs allow few sessions, and each worker is a thread.
 pub const WORKERS_MAX: u32 = 64;

@@ -3,7 +3,7 @@
 use crate::fault::{Class, Fault};
 use parking_lot::{Condvar, MutexGuard};
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// One operation and its deadline.
 #[derive(Clone, Copy)]

@@ -3,7 +3,7 @@
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 use cryptoki_sys::CKR_AEAD_DECRYPT_FAILED;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// The class of a failure, which decides what the adapter does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

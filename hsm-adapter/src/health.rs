@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
+use tally_ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
 /// The interval between checks of a healthy HSM, about as often as an operator would look at it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

@@ -21,12 +21,12 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_ports::Pending;
+use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState, SealParams,
     SealingKeyId,
 };
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// Timeout for loading a module, logging in and inspecting the HSM. A network HSM takes seconds, so anything slower is
 /// treated as hung.

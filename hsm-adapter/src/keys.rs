@@ -11,7 +11,7 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use tally_domain::HsmScheme;
-use tally_domain::ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, SealingKeyId, VaultKey};
+use tally_ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, SealingKeyId, VaultKey};
 
 pub const IDENTITY_LABEL: &str = "tally-identity";
 const SEALING_LABEL: &str = "tally-sealing";

@@ -1,4 +1,4 @@
-//! Implements [`tally_domain::ports::hsm::Hsm`] for a node's own PKCS#11 HSM.
+//! Implements [`tally_ports::hsm::Hsm`] for a node's own PKCS#11 HSM.
 //!
 //! The adapter finds the HSM by label and serial number, logs in once, and signs with the node's identity key. It
 //! creates sealing keys that never leave the HSM, and encrypts and decrypts with them. It creates signing keys for

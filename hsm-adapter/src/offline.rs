@@ -12,7 +12,7 @@ use cryptoki::session::Session;
 use std::path::Path;
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// Longest wait for the module's locks, which nobody else holds here.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);

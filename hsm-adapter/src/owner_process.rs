@@ -2,7 +2,7 @@
 //! threads. The child must initialize the module again (PKCS#11 2.20, section 6.6.1), but most modules do not notice a
 //! fork and keep using the parent's sessions.
 
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// The process that created an object.
 #[derive(Clone, Copy)]

@@ -16,12 +16,12 @@ use crate::worker_session::seal::NO_CHECK_VALUE;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_ports::Pending;
+use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, SealParams,
     SealingKeyId,
 };
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// The test plaintext that shows that two HSMs hold the same KEK. It is not secret.
 const SAME_KEK: &[u8] = b"tally/v1/same-kek";

@@ -16,7 +16,7 @@ use crate::worker_session::{Proof, SharedState};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 pub use local::LocalPartner;
 

@@ -8,8 +8,8 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::HsmError;
 use tally_domain::secret::is_managed_credential;
+use tally_ports::hsm::HsmError;
 
 /// Longest PIN. PKCS#11 PINs are far shorter; this keeps a wrong path from being read whole.
 const PIN_MAX_BYTES: usize = 256;

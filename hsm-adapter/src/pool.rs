@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::Pending;
+use tally_ports::hsm::HsmError;
 
 /// Maximum queue length per priority. At tens of microseconds per operation, a full queue takes a few milliseconds.
 /// More is treated as overload.

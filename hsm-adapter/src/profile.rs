@@ -6,7 +6,7 @@ use crate::templates::Templates;
 use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
 use tally_domain::HsmScheme;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// One file per HSM model. The last is the fallback for all other models.
 const PROFILES: [&str; 5] = [

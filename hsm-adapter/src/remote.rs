@@ -20,11 +20,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 use supervisor::Supervisor;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_ports::Pending;
+use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
 };
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 pub use child::hsmd_path;
 pub use partner::{compare_pair_remote, provision_pair_remote};

@@ -17,8 +17,8 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::HsmScheme;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_ports::Pending;
+use tally_ports::hsm::{
     BackupHsm, Hsm, HsmError, IndexKeyId, KekId, ObjectId, PlainRow, SealedRow, SealingKeyId, VaultHsm,
 };
 use tasks::Tasks;

@@ -2,7 +2,7 @@
 
 use crate::fault::config_error;
 use std::path::Path;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// The file name of OpenSC's `pkcs11-spy`.
 const NAME: &str = "pkcs11-spy";

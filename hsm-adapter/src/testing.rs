@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// The environment variable that names SoftHSM's configuration. SoftHSM reads it when the module initializes. It is
 /// process-wide, so a process that uses a SoftHSM token must be started with it.

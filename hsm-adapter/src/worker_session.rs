@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// Test message, signed to check that the HSM works and has the identity key. No envelope has this prefix.
 const PROBE: &[u8] = b"tally/v1/identity-probe";

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use tally_domain::ports::hsm::HsmError;
 use tally_hsm_adapter::{PinSource, read_pin_file};
+use tally_ports::hsm::HsmError;
 
 fn file(dir: &Path, content: &[u8], mode: u32) -> Result<Vec<u8>, HsmError> {
     let path = dir.join(format!("pin-{mode:o}"));

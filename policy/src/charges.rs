@@ -7,7 +7,7 @@ use tally_domain::facts::{
     Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
     TransactionFacts, TypedDataFacts,
 };
-use tally_domain::ports::store::NamedBucket;
+use tally_domain::limit::NamedBucket;
 use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
 use tally_domain::{Account, Action, BucketId, Charge, Digest, Edition, LimitId};
 

@@ -12,12 +12,12 @@ use tally_audit::event::{ApprovalPending, EventBody};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
-use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
 use tally_domain::{Approval, ApproverName, Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{
     APPROVALS_MAX, ApprovalRequirement, ApprovalSubject, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
     InvalidApproval, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
 };
+use tally_ports::store::{ApprovalRow, ApprovalWrite, PendingApprovalRow, Write, WriteBatch};
 use tally_tokenization::plaintext::contains_pan;
 
 /// A request that may need approval, as this node decodes it: to sign with any key, or to use a token domain.

@@ -8,8 +8,8 @@
 use crate::host::Host;
 use crate::session::Members;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{INTERRUPTIONS_MAX, Write};
 use tally_domain::{KeyName, NodeName, Reason, Refusal, Scheme};
+use tally_ports::store::{INTERRUPTIONS_MAX, Write};
 
 /// Refuses further checks of `peer`'s messages at `node` if they have been interrupted too many `times`.
 ///

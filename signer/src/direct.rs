@@ -18,10 +18,10 @@ use crate::sign_permit::Permit;
 use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Quorum, Refusal, UnixMillis};
 use tally_mpc::{Opening, Presigned};
+use tally_ports::store::WriteBatch;
 
 /// The stage's name in errors and metrics.
 pub const STAGE: &str = "direct";

@@ -14,7 +14,6 @@ use tally_chains::Decoded;
 use tally_domain::activation::VetoSpec;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
-use tally_domain::ports::store::NamedBucket;
 use tally_domain::reservation::Claimant;
 use tally_domain::{
     Action, Approval, ApproverName, Charge, Digest, Edition, HsmKeySpec, Intent, KekSpec, KeySpec, Reason, Refusal,
@@ -24,6 +23,7 @@ use tally_policy::{
     APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
     approval_text_with, buckets, charges, check_approval, decide_approved,
 };
+use tally_ports::store::NamedBucket;
 use tally_tokenization::{DomainSpec, TokenCall};
 
 /// The approvals and rejections to decide with.

@@ -8,10 +8,10 @@ use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::merkle::verify_consistency;
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::PeerHead;
 use tally_domain::restored::{Acceptance, LastLogEntry, STARTS_MAX, Start, StartBody};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Incarnation, NodeName, UnixMillis};
+use tally_ports::store::PeerHead;
 
 /// A node's own signatures, as stored by a peer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

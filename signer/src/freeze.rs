@@ -14,11 +14,11 @@ use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
-use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::{
     Action, Freeze, FreezeId, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::store::{FreezeWrite, Write, WriteBatch};
 
 /// Guards a write batch, so that the store rejects it if the key is frozen at commit time.
 #[must_use]

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::event::EventBody;
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
-use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Freeze, FreezeName, KeyName, NodeName, Reason, Refusal, Scope, UnixMillis};
+use tally_ports::store::{FreezeWrite, Write, WriteBatch};
 
 /// All freezes that a node knows. A lifted freeze stays lifted. Retirement acts like a permanent freeze, so retired
 /// keys are tracked here too.

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::{AttemptRow, BanRow, Write, WriteBatch};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
+use tally_ports::store::{AttemptRow, BanRow, Write, WriteBatch};
 
 /// Names a session: 16 random bytes drawn by the proposer.
 pub type SessionKey = [u8; 16];

@@ -14,13 +14,13 @@ use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::ports::hsm::ObjectId;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{
     Action, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::hsm::ObjectId;
+use tally_ports::store::{Write, WriteBatch};
 use tally_tokenization::spec::{BadSpec, Checked, DomainSpec};
 
 /// The key or token domain that a client wants.

@@ -15,10 +15,10 @@ use prost::Message as _;
 use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::store::{Write, WriteBatch};
 
 /// A signing request as decoded by the key's home node. It is not necessarily permitted.
 #[derive(Debug, Clone)]

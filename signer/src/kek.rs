@@ -1,22 +1,25 @@
 //! Changes to a key-encryption key (KEK). The home node admits the intent, the version changes state, and the audit log
 //! names the request. The only change without a request is destroying a version whose scheduled destruction is due.
 
-use crate::kek_summary::describe;
-use crate::operation::Operation;
-use crate::freeze_ledger::Freezes;
-use crate::intent::{VerifiedIntent, check_bundle_version, check_times, expect_action};
 use crate::boot::BootIdentity;
 use crate::freeze::unless_frozen;
+use crate::freeze_ledger::Freezes;
 use crate::hsm_sign::check_is_home;
+use crate::intent::{VerifiedIntent, check_bundle_version, check_times, expect_action};
+use crate::kek_summary::describe;
+use crate::operation::Operation;
 use crate::request::{ClearedPermit, Permit, complete};
 use prost::Message as _;
 use tally_audit::event::{CausingRequest, EventBody, KekChanged, KekCreated};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, KEK_VERSIONS_MAX};
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{self, KekId};
-use tally_domain::ports::store::{KekWrite, Write, WriteBatch};
-use tally_domain::{Action, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, Material, NodeName, Purpose, Reason, Refusal, UnixMillis};
+use tally_domain::{
+    Action, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, Material,
+    NodeName, Purpose, Reason, Refusal, UnixMillis,
+};
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::hsm::{self, KekId};
+use tally_ports::store::{KekWrite, Write, WriteBatch};
 
 /// A KEK as stored on its home node.
 #[derive(Debug, Clone, Copy)]

@@ -19,11 +19,11 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
-use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{Attempt, DerivationPath, Digest, Epoch, KeySpec, NodeName, PartyIndex, SecretBytes, UnixMillis};
 use tally_mpc::{Fault, Keygen, KeygenOutput, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
+use tally_ports::hsm::SealingKeyId;
+use tally_ports::store::{Write, WriteBatch};
 
 /// Maximum number of early messages buffered per member: one protocol round and its signed key record.
 const EARLY_MAX: usize = 3;

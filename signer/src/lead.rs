@@ -35,8 +35,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::{AttemptState, Write, WriteBatch};
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
+use tally_ports::store::{AttemptState, Write, WriteBatch};
 
 /// Maximum number of tries when another leader of the same request is faster. A random pause separates the tries.
 const CONTENTION_TRIES_MAX: u32 = 8;

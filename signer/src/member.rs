@@ -21,10 +21,10 @@ use crate::recovery::proves_abandoned;
 use crate::result;
 use crate::sign_permit::{Permit, SignRequest};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::roster::{NodeRole, Roster};
 use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::WriteBatch;
 
 /// Refuses operations that need a key share if this node is not a signer. The error names the signers.
 ///

@@ -19,8 +19,8 @@ use crate::shares::check_epoch;
 use rand_core::Rng as _;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
+use tally_ports::store::WriteBatch;
 
 /// Maximum number of presignatures per session. An ECDSA batch takes a tenth of a second on one core, after which
 /// another key gets its turn. A FROST batch costs less than the session's messages.

@@ -10,10 +10,10 @@ use crate::intent::VerifiedIntent;
 use crate::sign_permit::SignRequest;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{Abandonment, QuorumCertificate, VoteBody};
 use tally_domain::{Attempt, NodeName, Reason, Refusal};
+use tally_ports::store::{RequestRow, RequestState};
 
 /// The request's result, if the stored row with its id has one.
 ///

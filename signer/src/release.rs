@@ -7,10 +7,10 @@ use crate::sign_permit::SignRequest;
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Digest, PartyIndex, UnixMillis};
 use tally_mpc::{BatchCombiner, Fault, KeyShare, Presignatures, SignInput, Signature, batch};
+use tally_ports::store::{AttemptId, Write, WriteBatch};
 
 /// A partial signature that is not durable yet. Its bytes cannot be read. They go into the write batch and, once that
 /// is durable, into [`ReleasedPartial`].

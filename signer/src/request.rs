@@ -12,9 +12,9 @@ use crate::approval::ApprovalQuery;
 use crate::intent::VerifiedIntent;
 use crate::reservations::{Clearance, HomeWork, decide_home, decide_home_with_approvals};
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::Write;
 use tally_domain::{Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::Write;
 
 /// The policy's permission for a request, with its charges on limits. Only the action's `admit_*` function returns one.
 #[derive(Debug)]

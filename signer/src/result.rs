@@ -1,20 +1,22 @@
 //! The one result of a request, as bytes that every node stores and returns unchanged.
 
-use crate::intent::VerifiedIntent;
-use crate::sign_permit::SignRequest;
-use crate::reservations::ballot::key_ids_match;
 use crate::boot::BootIdentity;
+use crate::intent::VerifiedIntent;
 use crate::release::sign_inputs;
+use crate::reservations::ballot::key_ids_match;
+use crate::sign_permit::SignRequest;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tally_audit::event::{EventBody, LoggedSignature};
 use tally_chains::{Assembled, Job, Jobs, ProducedSignature};
 use tally_domain::detached::{ContentId, ContentRef};
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
-use tally_domain::{ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind};
+use tally_domain::{
+    ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind,
+};
 use tally_mpc::{Signature, derive_output, verify};
+use tally_ports::store::{Write, WriteBatch};
 
 /// The result; field numbers are those of `SignResponse` in `proto/`, so that the stored bytes are the answer.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -298,7 +300,6 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     let rebuilt = build(subject, &result.rule, &signatures.ok_or_else(bad)?, certificate).map_err(|_| bad())?;
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }
-
 
 fn signature_to_wire(signature: &Signature) -> WireSignature {
     let recovery_id = match signature {

@@ -12,12 +12,12 @@ use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape, RetirementVote, key_digest};
-use tally_domain::ports::store::{AttemptId, RetirementWrite, Write, WriteBatch};
 use tally_domain::{
     Attempt, ClusterId, DerivationPath, Digest, HsmKeyRecord, HsmKeySpec, Intent, KeyName, KeySpec, Material, NodeName,
     Purpose, Reason, Refusal, Scheme, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::store::{AttemptId, RetirementWrite, Write, WriteBatch};
 
 /// A request to retire or to destroy a key of the client's tenant.
 #[derive(Debug)]

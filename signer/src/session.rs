@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use tally_audit::event::EventBody;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{BanRow, Write, WriteBatch};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, RequestId, SecretBytes, UnixMillis};
 use tally_mpc::Fault;
+use tally_ports::hsm::SealingKeyId;
+use tally_ports::store::{BanRow, Write, WriteBatch};
 
 use crate::boot::BootIdentity;
 use crate::wire::Message;

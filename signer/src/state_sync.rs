@@ -20,11 +20,11 @@ use crate::boot::BootIdentity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
-use tally_domain::ports::store::{StateSyncWrite, Store, SyncSourceRow, Write, WriteBatch};
 use tally_domain::quorum::{self, Quorum};
 use tally_domain::roster::Roster;
 use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::{StateSyncWrite, Store, SyncSourceRow, Write, WriteBatch};
 
 /// The node services that a new machine needs for state sync.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]

@@ -16,13 +16,13 @@ use crate::request::{ClearedPermit, Permit, complete};
 use crate::veto::while_bundle_active;
 use tally_audit::event::{DomainChanged, EventBody, TokensUsed};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::token::{DomainFacts, DomainState, TokenFacts};
 use tally_domain::{
     Action, ContentKind, Digest, HsmKeyRecord, Intent, KeyName, Material, NodeName, Purpose, Reason, Refusal, Subject,
     UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::store::{Write, WriteBatch};
 use tally_tokenization::call::{SALT_BYTES, commitment};
 use tally_tokenization::spec::{DomainSpec, Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, TokenCall};

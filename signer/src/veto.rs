@@ -10,9 +10,9 @@ use prost::Message as _;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleVeto, VetoSpec};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::{Action, Digest, Intent, NodeName, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::store::{BundleWrite, Write, WriteBatch};
 
 /// Guards a write batch, so that the store rejects it if the deciding `bundle` is no longer active at commit time.
 #[must_use]

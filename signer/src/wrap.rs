@@ -16,13 +16,13 @@ use crate::intent::{VerifiedIntent, expect_action};
 use crate::kek::{KekView, version_refusal};
 use crate::operation::Operation;
 use crate::request::{ClearedPermit, Permit};
-use tally_domain::ports::hsm::SealParams;
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, SALT_BYTES, commitment};
 use tally_domain::{
     Digest, EncryptionContext, Intent, KekNumber, KekState, KekVersion, NodeName, Reason, Refusal, SecretBytes,
     UnixMillis, WrapCall, WrapFacts, WrapKind, WrapLabel, WrapSpec, WrappedKey,
 };
 use tally_policy::{Bundle, PolicyAction};
+use tally_ports::hsm::SealParams;
 
 /// Data that travels beside an intent, because it is secret or large. The intent binds it.
 pub enum AttachedData {

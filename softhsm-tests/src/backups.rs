@@ -9,12 +9,12 @@ use aws_lc_rs::rsa::{KeyPair, KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecrypting
 use aws_lc_rs::signature::KeyPair as _;
 use cryptoki::object::Attribute;
 use std::path::Path;
-use tally_domain::ports::hsm::{
+use tally_domain::{HsmScheme, SecretBytes};
+use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
+use tally_ports::hsm::{
     BackupHsm as _, HomeKey, Hsm, HsmError, IndexKeyId, InstalledKey, ObjectId, RecoverableKey, SealParams, StrictKey,
     VaultHsm as _, VaultKey,
 };
-use tally_domain::{HsmScheme, SecretBytes};
-use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
 
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 

@@ -9,8 +9,8 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHan
 use cryptoki::session::Session;
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, SealParams, SealingKeyId};
 use tally_hsm_adapter::{HsmPair, Pkcs11Hsm, provision_pair};
+use tally_ports::hsm::{Hsm, HsmError, KekId, SealParams, SealingKeyId};
 
 /// The wrapping and encryption key that both modules import.
 const KEY: [u8; 32] = [0x42; 32];

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, PinState, SealingKeyId};
 use tally_hsm_adapter::{Config, Mode, Pkcs11Hsm, provision};
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, PinState, SealingKeyId};
 
 fn id(n: u8) -> SealingKeyId {
     SealingKeyId([n; 16])

@@ -9,12 +9,12 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, AttributeType};
 use std::path::Path;
-use tally_domain::ports::hsm::{
-    Hsm, HsmError, IndexKeyId, ObjectId, PlainRow, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
-};
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{HsmScheme, SecretBytes};
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Profile, Role, provision, provision_pair};
+use tally_ports::hsm::{
+    Hsm, HsmError, IndexKeyId, ObjectId, PlainRow, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
+};
 
 const LUNA: &str = "device luna-7-fips";
 const CLOUDHSM: &str = "device cloudhsm-5";

@@ -7,8 +7,8 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass};
 use std::collections::HashSet;
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 use tally_hsm_adapter::Pkcs11Hsm;
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 
 /// Bytes of a wrapped blob before the IV: a version and the KEK's id.
 const HEADER: usize = 1 + 16;

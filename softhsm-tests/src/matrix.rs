@@ -7,8 +7,8 @@ use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, KeyCheckValue, SealParams, SealingKeyId};
 use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
+use tally_ports::hsm::{Hsm, HsmError, KekId, KeyCheckValue, SealParams, SealingKeyId};
 
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
 const DEADLINE: Duration = Duration::from_millis(800);

@@ -4,9 +4,9 @@ use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
 use crate::process::{fork, in_another_process, wait};
 use std::path::Path;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 use tally_domain::{HsmScheme, SecretBytes};
 use tally_hsm_adapter::{Pkcs11Hsm, provision};
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 
 fn secret() -> SecretBytes {
     SecretBytes::new(b"a share".to_vec())

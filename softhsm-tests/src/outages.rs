@@ -7,8 +7,8 @@ use crate::process::{WAIT_TIMEOUT, in_another_process, wait, wait_until};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, PinState, SealingKeyId};
 use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, PinState, SealingKeyId};
 
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const WORKERS: u32 = 2;

@@ -12,8 +12,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, GeneratedKek, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
+use tally_ports::hsm::{BreakerState, GeneratedKek, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 
 /// The timeout for hung calls.
 const DEADLINE: Duration = Duration::from_millis(500);

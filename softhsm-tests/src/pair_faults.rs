@@ -7,8 +7,8 @@ use crate::pair::{kek, second_hsm, secret, under, unwraps};
 use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use std::time::Duration;
-use tally_domain::ports::hsm::{GeneratedKek, Hsm, HsmError, KekId};
 use tally_hsm_adapter::{Config, HsmPair, provision_pair};
+use tally_ports::hsm::{GeneratedKek, Hsm, HsmError, KekId};
 
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
 const DEADLINE: Duration = Duration::from_millis(800);

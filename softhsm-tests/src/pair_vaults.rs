@@ -8,11 +8,11 @@ use crate::process::{wait, wait_until};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass};
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{
-    BreakerState, Hsm, HsmError, IndexKeyId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
-};
 use tally_domain::token::Fingerprint;
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision_pair};
+use tally_ports::hsm::{
+    BreakerState, Hsm, HsmError, IndexKeyId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
+};
 
 /// No KEK of these tests has this id.
 const INDEX_ID: IndexKeyId = IndexKeyId([21; 16]);

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{Hsm as _, HsmError};
 use tally_hsm_adapter::Pkcs11Hsm;
 use tally_hsm_adapter::testing::PIN;
+use tally_ports::Pending;
+use tally_ports::hsm::{Hsm as _, HsmError};
 
 const DIR: &str = "TALLY_HSM_TEST_DIR";
 const CASE: &str = "TALLY_HSM_TEST_CASE";

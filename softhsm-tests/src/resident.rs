@@ -9,10 +9,10 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::Path;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 use tally_domain::spki::Parts;
 use tally_domain::{Digest, HsmScheme, PublicKey};
 use tally_hsm_adapter::Pkcs11Hsm;
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 
 const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 

@@ -5,9 +5,9 @@ use crate::kind::Kind;
 use crate::matrix::{faults_of, is_acceptable};
 use crate::process::{case, wait, wait_until};
 use std::path::Path;
-use tally_domain::ports::hsm::{Hsm, HsmError, ObjectId};
 use tally_domain::{HsmScheme, PublicKey};
 use tally_hsm_adapter::{Pkcs11Hsm, provision};
+use tally_ports::hsm::{Hsm, HsmError, ObjectId};
 
 const CALLS: [&str; 8] = [
     "C_GenerateKeyPair",

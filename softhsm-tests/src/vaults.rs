@@ -8,11 +8,11 @@ use cryptoki::session::Session;
 use std::collections::HashSet;
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{
+use tally_hsm_adapter::Pkcs11Hsm;
+use tally_ports::hsm::{
     BreakerState, Hsm as _, HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey,
     VaultHsm as _, VaultKey,
 };
-use tally_hsm_adapter::Pkcs11Hsm;
 
 fn kek(n: u8) -> KekId {
     KekId([n; 16])

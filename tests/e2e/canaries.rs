@@ -19,10 +19,10 @@ use std::time::Duration;
 use tally_client::Signed;
 use tally_domain::NodeName;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
-use tally_domain::ports::store::Store as _;
 use tally_hsm_adapter::testing::PIN;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
+use tally_ports::hsm::{Hsm as _, SealingKeyId};
+use tally_ports::store::Store as _;
 
 /// Reads a key share from a stopped node's store, and decrypts it with that node's HSM.
 async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -> (KeyRecord, Vec<u8>) {

@@ -10,13 +10,13 @@ use crate::harness::vault::verify_audit_logs;
 use crate::harness::wait::wait_for;
 use std::time::Duration;
 use tally_client::{Client, DomainInfo};
-use tally_domain::ports::hsm::{Hsm as _, HsmError, SealParams, SealedRow, StrictKey, VaultHsm as _};
-use tally_domain::ports::store::tokens::{KekKind, Vault as _};
 use tally_domain::token::CardToken;
 use tally_domain::{Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role};
 use tally_node::timings::Task;
+use tally_ports::hsm::{Hsm as _, HsmError, SealParams, SealedRow, StrictKey, VaultHsm as _};
+use tally_ports::store::tokens::{KekKind, Vault as _};
 use tally_store::SqliteStore;
 use tally_tokenization::bind::{data_key_aad, row_aad};
 use tally_tokenization::{DomainChange, RotatedKey};
@@ -205,7 +205,7 @@ fn decrypt_from_old_copy(
         }
         KekKind::Wrapping => {
             let strict = StrictKey { kek: kek.object, wrapped: wrapped.wrapped };
-            let seal = tally_domain::ports::hsm::RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext };
+            let seal = tally_ports::hsm::RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext };
             let mut rows = wait(hsm.unseal_rows(strict, vec![SealedRow { aad: aad.to_vec(), seal }]))?;
             rows.remove(0).map(|row| row.expose().to_vec())
         }
@@ -219,7 +219,7 @@ fn decrypt_row(key: &SecretBytes, iv: [u8; 12], aad: &[u8], mut sealed: Vec<u8>)
     key.open_in_place(Nonce::assume_unique_for_key(iv), Aad::from(aad), &mut sealed).ok().map(|p| p.to_vec())
 }
 
-fn wait<T>(future: tally_domain::ports::Pending<T>) -> T {
+fn wait<T>(future: tally_ports::Pending<T>) -> T {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }
 

@@ -1,6 +1,6 @@
 //! The console in a real browser (`apps/console/test`), and its compiled page.
 
-use crate::harness::{released, stock};
+use crate::harness::{programs, stock};
 use std::path::Path;
 use std::process::Command;
 use tally_node::timings::TEST_TIMINGS;
@@ -37,6 +37,6 @@ fn console_build_matches_its_source_and_is_small() {
 fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Command::new("node");
-    node.arg(stock::console().join("test/tour.mjs")).arg(released::current_program("tally")).arg(folder.path());
+    node.arg(stock::console().join("test/tour.mjs")).arg(programs::path("tally")).arg(folder.path());
     run_ok(node.env(TEST_TIMINGS, "1"));
 }

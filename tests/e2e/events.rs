@@ -13,7 +13,7 @@ use crate::harness::cluster::{Cluster, ClusterSpec, VENDOR};
 use crate::harness::requests::*;
 use crate::harness::sinks::{self, Nats, Receiver, SECRET, from_the_beginning};
 use crate::harness::wait::{wait_for, wait_until};
-use crate::harness::{ports, released, stock, vault};
+use crate::harness::{ports, programs, stock, vault};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -244,7 +244,7 @@ async fn replay_skips_prompts_for_finished_requests(cluster: &Cluster, receiver:
 }
 
 fn tally(cluster: &Cluster, client: &str, args: &str) -> Command {
-    let mut command = Command::new(released::current_program("tally"));
+    let mut command = Command::new(programs::path("tally"));
     command
         .arg("events")
         .args(args.split(' '))

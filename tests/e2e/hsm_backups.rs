@@ -14,10 +14,10 @@ use crate::harness::wait::{wait_for, wait_until};
 use crate::kek_lifecycle::{crash_at, wait_destroyed};
 use crate::standby::{add_standby, connect_to_standby, index_keys};
 use tally_client::{BackupItem, BackupsInfo, Client, RequestParams};
-use tally_domain::ports::hsm::VaultHsm as _;
 use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{Digest, HsmScheme, KekChange, KekNumber, PublicKey, Purpose, Reason, SecretBytes};
 use tally_node::timings::Task;
+use tally_ports::hsm::VaultHsm as _;
 use tally_tokenization::spec::{Mode, Reversibility};
 use tally_tokenization::{DomainChange, DomainSpec};
 

@@ -3,7 +3,7 @@
 
 use crate::harness::cluster::tallyd;
 use crate::harness::wait::wait_blocking;
-use crate::harness::{ports, released};
+use crate::harness::{ports, programs};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Result<Value, String> {
-        let mut command = Command::new(released::current_program("tally"));
+        let mut command = Command::new(programs::path("tally"));
         command.arg("--json").args(line.split_whitespace()).current_dir(self.dir.path());
         let output = command.env("TALLY_PROFILE", "ops/profile.toml").output().unwrap();
         match output.status.success() {

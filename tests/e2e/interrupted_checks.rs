@@ -11,7 +11,7 @@ use crate::presignatures::permit_refresh;
 use rustix::process::{Pid, Signal, kill_process};
 use tally_client::NodeInfo;
 use tally_domain::Reason;
-use tally_domain::ports::store::INTERRUPTIONS_MAX;
+use tally_ports::store::INTERRUPTIONS_MAX;
 use tally_replica::testing::{Postgres, Relay, url};
 
 const METRIC: &str = "tally_interrupted_checks{peer=\"node-2\"}";

@@ -7,7 +7,7 @@ use crate::harness::approvers::*;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
 use crate::harness::sinks;
-use crate::harness::{cards, raw, released, telemetry, vault};
+use crate::harness::{cards, programs, raw, telemetry, vault};
 use crate::signing::export_logs;
 use serde_json::{Value, json};
 use tally_audit::verify::{TrustedInputs, verify_together};
@@ -15,8 +15,8 @@ use tally_client::{Client, ClientError, RequestParams, RequestState, RetiredKey}
 use tally_domain::approval::Verdict;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::RetirementState;
-use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
 use tally_domain::{HsmKeyRecord, HsmScheme, Purpose, Reason, RequestId, Scheme};
+use tally_ports::hsm::{Hsm as _, HsmError, SealingKeyId};
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 
@@ -54,7 +54,7 @@ fn missing(ended: &RetiredKey, state: RetirementState) -> Vec<&str> {
 
 /// The exit code and the JSON of a command.
 pub fn tally(cluster: &Cluster, args: &str) -> (i32, Value) {
-    let mut command = std::process::Command::new(released::current_program("tally"));
+    let mut command = std::process::Command::new(programs::path("tally"));
     command.arg("--json").args(args.split(' ')).current_dir(cluster.dir.path());
     let done = command.env("TALLY_PROFILE", "payouts-1/profile.toml").output().unwrap();
     (done.status.code().unwrap(), serde_json::from_slice(&done.stdout).unwrap())

@@ -17,8 +17,8 @@ use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, NewShares, RequestParams, Signed, SignedIntent};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
-use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
 use tally_domain::{Epoch, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold};
+use tally_ports::hsm::{Hsm as _, HsmError, SealingKeyId};
 
 const RULES: &str = r#"
 @id("new-shares")

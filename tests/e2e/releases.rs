@@ -4,7 +4,8 @@
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_approval, submit_pending, wait_for_signature};
 use crate::harness::cluster::Cluster;
-use crate::harness::released::{self, Fixtures, LIMIT, current_program, program};
+use crate::harness::programs;
+use crate::harness::released::{self, Fixtures, LIMIT, program};
 use crate::harness::requests::*;
 use crate::releases_output::assert_compatible;
 use std::path::PathBuf;
@@ -52,7 +53,7 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     let waiting = submit_pending(&client, board_message("asked of the release")).await.request_id();
 
     // One upgraded node and two on the release.
-    let released_schema = restart_with(&mut cluster, 2, current_program("tallyd")).await;
+    let released_schema = restart_with(&mut cluster, 2, programs::path("tallyd")).await;
     exercise_all(&cluster, &fixtures, 0, "one of three").await;
     exercise_all(&cluster, &fixtures, 2, "one of three").await;
     pays_with_a_presignature(&cluster, &fixtures, 2, 10).await;
@@ -74,14 +75,14 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
             }
         }
     });
-    restart_with(&mut cluster, 0, current_program("tallyd")).await;
+    restart_with(&mut cluster, 0, programs::path("tallyd")).await;
     signing.await.unwrap();
     exercise_all(&cluster, &fixtures, 1, "two of three").await;
     pays_with_a_presignature(&cluster, &fixtures, 1, 20).await;
     downgrade_if_schema_allows(&mut cluster, &fixtures, released_schema).await;
 
     // With all nodes upgraded, the limit's usage is still exact to the last unit.
-    restart_with(&mut cluster, 1, current_program("tallyd")).await;
+    restart_with(&mut cluster, 1, programs::path("tallyd")).await;
     exercise_all(&cluster, &fixtures, 1, "all").await;
     assert_eq!(reason(sign(&cluster.at(0), pay(3, LIMIT - PAID_USDC + 1)).await), Reason::VelocityLimit);
     released::check_payment(&cluster.at(0), &fixtures, 4, LIMIT - PAID_USDC).await;
@@ -145,7 +146,7 @@ async fn downgrade_if_schema_allows(cluster: &mut Cluster, fixtures: &Fixtures, 
             "{output_text}"
         );
     }
-    cluster.nodes[2].program = current_program("tallyd");
+    cluster.nodes[2].program = programs::path("tallyd");
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
 }

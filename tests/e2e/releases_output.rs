@@ -2,7 +2,8 @@
 //! also appear against current nodes. The current CLI must print it against both.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::released::{Fixtures, current_program, program};
+use crate::harness::programs;
+use crate::harness::released::{Fixtures, program};
 use crate::harness::requests::usdc;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,7 +151,7 @@ fn read(value: &Value, path: &str, members: &mut BTreeSet<String>) {
 pub fn assert_compatible(cluster: &Cluster, created: &Fixtures, phase: &str, released: Option<&Output>) -> Output {
     let calls = if released.is_some() { CALLS.to_vec() } else { [CALLS, &OFFLINE_CALLS].concat() };
     let old = output(&calls, &program("tally"), ("old", phase), cluster, created);
-    let new = output(&calls, &current_program("tally"), ("new", phase), cluster, created);
+    let new = output(&calls, &programs::path("tally"), ("new", phase), cluster, created);
     let released = released.unwrap_or(&old);
     for (label, now) in [("the release's program", &old), ("today's program", &new)] {
         for (call, members) in now {

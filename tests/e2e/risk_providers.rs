@@ -6,7 +6,7 @@ use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, VENDOR};
 use crate::harness::requests::*;
 use crate::harness::states::wait_for_clock;
-use crate::harness::{admins, raw, released, stock};
+use crate::harness::{admins, programs, raw, stock};
 use prost::Message as _;
 use serde_json::Value;
 use tally_client::{Client, RequestParams, SignedIntent};
@@ -89,9 +89,8 @@ fn cli_queries_providers(cluster: &Cluster) {
     let path = |name: &str| cluster.dir.path().join(name).display().to_string();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/python/source.py");
     let python = format!("{} {example} --key {}", stock::python().display(), path("source.key"));
-    let stand_in = |args: &str| {
-        format!("{} source sign {args} --key {}", released::current_program("tally").display(), path("source.key"))
-    };
+    let stand_in =
+        |args: &str| format!("{} source sign {args} --key {}", programs::path("tally").display(), path("source.key"));
     let send_request = |command: &[&str], whole: u128, provider: Option<&str>| {
         std::fs::write(path("tx.hex"), hex::encode(usdc(1, 0, whole * 1_000_000))).unwrap();
         let (file, provider) =

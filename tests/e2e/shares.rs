@@ -7,9 +7,9 @@ use crate::harness::telemetry::metric_value;
 use crate::harness::wait::wait_for;
 use tally_client::KeySigners;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
-use tally_domain::ports::store::Store as _;
 use tally_domain::share::ShareState;
+use tally_ports::hsm::{Hsm as _, SealingKeyId};
+use tally_ports::store::Store as _;
 
 /// Stops a node, destroys the sealing key of its share of `fast` in its HSM, and restarts it.
 async fn lose_share(cluster: &mut Cluster, i: usize) {

@@ -12,10 +12,10 @@ use crate::hsm_faults::Faults;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_client::DomainInfo;
-use tally_domain::ports::hsm::{HsmError, IndexKeyId, VaultHsm as _};
 use tally_domain::{KekChange, KekNumber, Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
+use tally_ports::hsm::{HsmError, IndexKeyId, VaultHsm as _};
 use tally_tokenization::{DomainChange, RotatedKey};
 
 /// Adds a standby HSM to the first node, which must be stopped.

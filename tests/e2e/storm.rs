@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tally_audit::event::{Event, EventBody};
 use tally_client::{Client, LimitInfo, RequestParams, RequestState, together};
-use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{Interval, KeyName, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
+use tally_ports::store::INTERRUPTIONS_MAX;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 

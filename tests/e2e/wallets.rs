@@ -3,7 +3,7 @@
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
-use crate::harness::{approvers, released, stock};
+use crate::harness::{approvers, programs, stock};
 use crate::signing::export_logs;
 use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with_flags};
 use serde_json::Value;
@@ -68,7 +68,7 @@ async fn start_cluster() -> Cluster {
 fn run(cluster: &Cluster, script: &str) -> String {
     let mut python = Command::new(stock::wallets());
     python.arg("-B").arg(format!("{}/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
-    python.arg(released::current_program("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
+    python.arg(programs::path("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let output = python.current_dir(cluster.dir.path()).output().unwrap();
     assert!(output.status.success(), "{script}: {}", stock::output_text(&output));
     String::from_utf8(output.stdout).unwrap()

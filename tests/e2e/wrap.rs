@@ -5,11 +5,11 @@ use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::harness::vault::*;
 use tally_client::{Client, KeyBacking, RequestParams, RequestState};
-use tally_domain::ports::hsm::KekId;
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{
     DerivationPath, HsmScheme, KekChange, KekNumber, Purpose, Reason, RequestId, WrapLabel, WrappedKey,
 };
+use tally_ports::hsm::KekId;
 use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 

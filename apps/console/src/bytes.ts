@@ -32,7 +32,7 @@ export function join(parts: Bytes[]): Bytes {
 export const sha256 = async (bytes: Bytes): Promise<Bytes> =>
   new Uint8Array(await crypto.subtle.digest("SHA-256", bytes));
 
-/** Matches `TaggedHash` in libs/domain/src/digest.rs: each field is prefixed with its 8-byte length. */
+/** Matches `TaggedHash` in libs/domain/src/base/digest.rs: each field is prefixed with its 8-byte length. */
 export function taggedHash(tag: string, fields: Bytes[]): Promise<Bytes> {
   const framed = (field: Bytes) => [fromHex(field.length.toString(16).padStart(16, "0")), field];
   return sha256(join([utf8(tag), ...fields].flatMap(framed)));

@@ -9,7 +9,7 @@ export interface PasskeyProof {
   assertions: [string, string, string][];
 }
 
-/** The maximum number of approvals per passkey signature (`BATCH_MAX` in libs/domain/src/passkey.rs). */
+/** The maximum number of approvals per passkey signature (`BATCH_MAX` in libs/domain/src/request/passkey.rs). */
 export const BATCH_MAX = 50;
 
 /** The COSE identifiers of ES256, EdDSA and RS256. */

@@ -17,7 +17,7 @@ import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./payloads.
 import { payee, renderPending } from "./payment.js";
 import { approve } from "./waiting.js";
 
-/** `REASON_MAX_BYTES` of libs/domain/src/approval.rs. */
+/** `REASON_MAX_BYTES` of libs/domain/src/request/approval.rs. */
 const REASON_MAX_BYTES = 256;
 
 const STYLES: Record<string, string> = {

@@ -39,11 +39,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tally_client::SignedIntent;
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{Store as _, Write, WriteBatch};
 use tally_domain::reservation::Claimant;
 use tally_domain::vote::VOTE_TYPE;
 use tally_domain::{Charge, RequestId, Tenant};
 use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
+use tally_ports::store::{Store as _, Write, WriteBatch};
 use tally_proto::v1;
 use tally_store::SqliteStore;
 

@@ -12,10 +12,10 @@ pub use writer::maintain;
 use crate::disk::commit;
 use crate::node::Node;
 use std::time::Duration;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::hsm_backup::BackupWrite;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{KeyName, Reason, Refusal};
+use tally_ports::hsm::KekId;
+use tally_ports::store::hsm_backup::BackupWrite;
+use tally_ports::store::{Write, WriteBatch};
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second limit of a card
 /// call.

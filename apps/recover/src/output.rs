@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
-use tally_domain::ports::hsm::HsmError;
 use tally_medium::BackupDirError;
+use tally_ports::hsm::HsmError;
 use tally_recovery::RecoveryError;
 
 /// A command's result.

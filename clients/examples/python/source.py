@@ -1,6 +1,6 @@
 """A small risk provider that scores transfers of ERC-20 tokens (docs/integrate/risk-providers.md).
 
-It reads a request from standard input and prints a signed attestation, as `tally sign --source` expects. A production
+It reads a request from standard input and prints a signed attestation, as `tally sign --risk-provider` expects. A production
 provider runs behind HTTPS, on a machine where the client cannot read its key.
 """
 

@@ -7,7 +7,7 @@ use crate::keys::{Key, signing_keys};
 use crate::templates::Templates;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
-use tally_domain::ports::hsm::SealingKeyId;
+use tally_ports::hsm::SealingKeyId;
 
 /// The template of a node's sealing keys. The key is persistent if `persistent` is set, and a session object otherwise.
 pub fn sealing(target: &Target<'_>, persistent: bool) -> Vec<Attribute> {

@@ -7,8 +7,8 @@ use crate::fault::Fault;
 use crate::keys::signing_keys;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
-use tally_domain::ports::hsm::ObjectId;
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_ports::hsm::ObjectId;
 
 /// Signatures per key: enough for both high and low s to appear.
 const SIGNATURES: u8 = 16;

@@ -4,11 +4,11 @@ use super::Pkcs11Hsm;
 use crate::health::Operation;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::token::Fingerprint;
+use tally_ports::Pending;
+use tally_ports::hsm::{
     HsmError, IndexKeyId, KekId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
 };
-use tally_domain::token::Fingerprint;
 
 impl VaultHsm for Pkcs11Hsm {
     fn create_vault_key(&self, key: VaultKey) -> Pending<Result<Option<Vec<u8>>, HsmError>> {

@@ -8,8 +8,8 @@ use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::Session;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::ObjectId;
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_ports::hsm::ObjectId;
 
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
 /// forbid a listed mechanism.

@@ -9,8 +9,8 @@ use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
-use tally_domain::ports::hsm::ObjectId;
 use tally_domain::{HsmScheme, PublicKey};
+use tally_ports::hsm::ObjectId;
 
 const LABEL: &str = "tally-signing";
 

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{HsmError, PinState};
+use tally_ports::hsm::{HsmError, PinState};
 
 /// How long the last user of a login waits in order to log out.
 const LOGOUT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 
 use super::HsmPair;
 use tally_domain::SecretBytes;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
+use tally_ports::Pending;
+use tally_ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
 
 impl BackupHsm for HsmPair {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {

@@ -4,11 +4,11 @@
 
 use super::HsmPair;
 use tally_domain::SecretBytes;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::token::Fingerprint;
+use tally_ports::Pending;
+use tally_ports::hsm::{
     Hsm, HsmError, IndexKeyId, KekId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
 };
-use tally_domain::token::Fingerprint;
 
 impl HsmPair {
     /// Runs an operation on both HSMs, and succeeds only if both do.

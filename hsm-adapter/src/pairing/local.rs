@@ -10,7 +10,7 @@ use crate::module::LoginGuard;
 use crate::probe::capabilities;
 use crate::worker_session::{Attempt, Proof, SharedState, TransportKey, WorkerSession};
 use std::sync::Arc;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// A session on the HSM. Fields drop in order, so the session closes before the logout.
 pub struct LocalPartner {

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 const PROGRAM: &str = "hsmd";
 

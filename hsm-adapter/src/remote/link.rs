@@ -15,8 +15,8 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::Pending;
+use tally_ports::hsm::HsmError;
 
 /// Maximum number of calls in flight. The process has a queue for each priority, and rejects calls that do not fit.
 /// More outstanding calls than all queues hold means that it has stopped responding.

@@ -10,7 +10,7 @@ use crate::wire::{Bytes, ProcessTask, Request, WireResult};
 use crate::worker_session::Proof;
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// An HSM whose module runs in a separate process, which lives as long as this value.
 struct RemotePartner {

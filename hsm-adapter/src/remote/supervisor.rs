@@ -16,8 +16,8 @@ use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{HsmError, HsmStatus};
+use tally_ports::Pending;
+use tally_ports::hsm::{HsmError, HsmStatus};
 
 /// The interval between checks for expired calls. It is short compared with any reasonable HSM deadline.
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);

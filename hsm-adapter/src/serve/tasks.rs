@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Wake, Waker};
-use tally_domain::ports::Pending;
+use tally_ports::Pending;
 
 /// The executor's queue. The number of futures bounds it: each waits in it at most once, and the node's link limits the
 /// calls under way.

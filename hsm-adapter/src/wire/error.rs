@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// Maximum number of interned operation names. This crate uses about fifty, so any beyond the limit are not ours.
 const NAMES_MAX: usize = 200;

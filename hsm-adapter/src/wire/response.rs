@@ -8,11 +8,11 @@ use crate::pairing::PartnerInfo;
 use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::{
-    DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
-};
 use tally_domain::token::Fingerprint;
 use tally_domain::{PublicKey, SecretBytes};
+use tally_ports::hsm::{
+    DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
+};
 
 /// A response. It borrows secrets from the result, so that they are not copied.
 #[derive(Serialize, Deserialize)]

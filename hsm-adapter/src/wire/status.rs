@@ -2,7 +2,7 @@
 
 use super::error::{WireError, intern_name};
 use serde::{Deserialize, Serialize};
-use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
+use tally_ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
 /// [`HsmStatus`]. The fault and the latencies are sent separately, because their operation names must be interned.
 #[derive(Serialize, Deserialize)]

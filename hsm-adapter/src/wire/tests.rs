@@ -1,6 +1,6 @@
 use super::*;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
+use tally_ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
 fn encode_response<T: WireResult>(result: &T) -> Vec<u8> {
     postcard::to_stdvec(&result.pack()).unwrap()

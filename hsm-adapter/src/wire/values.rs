@@ -3,7 +3,7 @@
 use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};
 use tally_domain::HsmScheme;
-use tally_domain::ports::hsm::{
+use tally_ports::hsm::{
     HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, RowCiphertext, SealParams, StrictKey, VaultKey,
 };
 

@@ -12,8 +12,8 @@ use crate::raw_mechanism::without_parameters;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
-use tally_domain::ports::hsm::{HomeKey, HsmError, InstalledKey, KeyCheckValue, ObjectId, RecoverableKey};
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_ports::hsm::{HomeKey, HsmError, InstalledKey, KeyCheckValue, ObjectId, RecoverableKey};
 
 /// Size of the RSA key used to import a carrier key, because HSMs in FIPS mode do not import plaintext keys. The
 /// ciphertext stays in the process that already has the carrier, so the smallest size that all HSMs support is enough.

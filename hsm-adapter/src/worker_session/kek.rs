@@ -6,7 +6,7 @@ use crate::fault::{Class, Fault, config_error};
 use crate::keys::Key;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{DataKey, GeneratedKek, HsmError, KekId, KeyCheckValue, SealParams};
+use tally_ports::hsm::{DataKey, GeneratedKek, HsmError, KekId, KeyCheckValue, SealParams};
 
 impl WorkerSession {
     /// Creates a KEK. `transfer` preserves the wrapped KEK across attempts, so that a retry completes the same key.

@@ -22,8 +22,8 @@ use cryptoki::object::ObjectHandle;
 use cryptoki::session::Session;
 use tally_domain::SecretBytes;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::hsm::{HsmError, KeyCheckValue};
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
+use tally_ports::hsm::{HsmError, KeyCheckValue};
 
 /// Maximum plaintext passed to the HSM in one call, equal to the most that a client may wrap. AWS CloudHSM accepts 16
 /// KB, while an ECDSA share takes 50 KB for each other party.

@@ -3,8 +3,8 @@
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
 use crate::keys::{Key, signing_keys};
-use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+use tally_ports::hsm::{HsmError, ObjectId};
 
 /// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/signing-probe";

@@ -11,7 +11,7 @@ use crate::profile::{GcmIv, UnwrapValueLen};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 
 /// A 256-bit key under AES-KW.
 const WRAPPED_BYTES: usize = 40;

@@ -16,10 +16,10 @@ use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{
+use tally_domain::token::Fingerprint;
+use tally_ports::hsm::{
     HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey, VaultKey,
 };
-use tally_domain::token::Fingerprint;
 
 /// The label of every unwrapped data key, used to find and destroy them across all sessions.
 const STRICT_LABEL: &str = "tally-strict";

@@ -5,10 +5,10 @@ use crate::fixture::{Fixture, wait};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
 use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Profile, RemoteConfig, RemoteHsm};
+use tally_ports::hsm::{Hsm as _, SealingKeyId};
 
 fn params(fixture: &Fixture) -> DoctorParams {
     DoctorParams {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::Hsm as _;
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role, provision_remote};
+use tally_ports::Pending;
+use tally_ports::hsm::Hsm as _;
 use tempfile::TempDir;
 
 /// The timeout for any wait here, sized for a loaded machine.

@@ -3,9 +3,9 @@
 use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm as _, HsmError, HsmStatus, KekId, SealParams};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{HsmPair, PinSource, RemoteConfig, provision_pair_remote, provision_remote};
+use tally_ports::hsm::{Hsm as _, HsmError, HsmStatus, KekId, SealParams};
 
 fn seal(n: u8) -> SealParams {
     SealParams { kek: KekId([n; 16]), aad: b"aad".to_vec() }

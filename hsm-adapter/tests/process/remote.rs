@@ -5,11 +5,9 @@ use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tally_domain::ports::hsm::{
-    BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId,
-};
 use tally_domain::{Digest, HsmScheme, SecretBytes};
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
+use tally_ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const SCHEMES: [HsmScheme; 4] =

@@ -2,8 +2,8 @@
 
 use crate::fixture::{Fixture, wait, wait_until};
 use std::fs::{File, TryLockError};
-use tally_domain::ports::hsm::Hsm as _;
 use tally_hsm_adapter::provision_remote;
+use tally_ports::hsm::Hsm as _;
 
 const PROCESSES: usize = 4;
 const LOGINS_EACH: usize = 5;

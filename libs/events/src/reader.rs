@@ -8,11 +8,11 @@ use std::sync::Arc;
 use tally_audit::event::Event;
 use tally_audit::merkle::leaf_hash;
 use tally_domain::facts::Facts;
-use tally_domain::ports::store::RequestOrigin;
 use tally_domain::{
     ClusterId, Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
 use tally_policy::{ApprovalRequirement, Bundle};
+use tally_ports::store::RequestOrigin;
 
 /// Audit log entries per page. A page takes a millisecond or two to read, and is at most 16 MiB.
 pub const PAGE_ENTRIES: u32 = 256;

@@ -2,7 +2,7 @@
 
 use crate::{DurabilityRisk, LeaseLoss};
 use std::path::PathBuf;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// Why a replica cannot continue.
 #[derive(Debug, thiserror::Error)]

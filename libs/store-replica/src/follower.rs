@@ -8,7 +8,7 @@ use crate::status::{self, REPORT_INTERVAL};
 use crate::{Ownership, Replica, ReplicaError, journal, owner};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::ports::store::tokens::Vault as _;
+use tally_ports::store::tokens::Vault as _;
 use tally_store::SqliteStore;
 use tally_store::replica::{Position, ReplicationStatus, SCHEMA, Term};
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 use tally_store::replica::{Entry, Journal, Position, Term};
 
 /// The pause before the third and later attempts at an append. The second attempt follows immediately.

@@ -29,9 +29,9 @@ use std::hint::black_box;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tally_audit::{Event, EventBody};
-use tally_domain::ports::store::tokens::Vault as _;
-use tally_domain::ports::store::{AttemptId, ReserveId, Store as _, Write, WriteBatch};
 use tally_domain::{Action, Attempt, ClientId, Digest, Incarnation, NodeName, RequestId, UnixMillis};
+use tally_ports::store::tokens::Vault as _;
+use tally_ports::store::{AttemptId, ReserveId, Store as _, Write, WriteBatch};
 use tally_store::SqliteStore;
 
 const SIZES: [u64; 3] = [10_000, 1_000_000, 10_000_000];

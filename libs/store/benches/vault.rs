@@ -19,8 +19,8 @@ mod vault;
 use std::hint::black_box;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tally_domain::ports::store::tokens::{Vault as _, VaultWrite};
 use tally_domain::token::{IndexKeyNumber, Reuse};
+use tally_ports::store::tokens::{Vault as _, VaultWrite};
 use tally_store::SqliteStore;
 use vault::*;
 

@@ -19,9 +19,9 @@ use crate::tables::SqlTables;
 use crate::vault;
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::rules::{self, Edit, FRONTIER_EVERY};
-use tally_domain::ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
+use tally_ports::store::rules::{self, Edit, FRONTIER_EVERY};
+use tally_ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 
 /// Applies a write batch, stopping at the first error.
 pub fn apply(c: &Connection, batch: &WriteBatch) -> Result<Committed, StoreError> {

@@ -4,12 +4,10 @@ use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::rules::Objections;
-use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, PendingApprovalRow, StoreError,
-};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
+use tally_ports::store::rules::Objections;
+use tally_ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, PendingApprovalRow, StoreError};
 
 const WAITING_COLUMNS: &str =
     "SELECT tenant, request, intent, owner, bundle, summary, expires_at, updated_at FROM waiting";

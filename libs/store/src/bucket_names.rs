@@ -2,8 +2,8 @@
 
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::{NamedBucket, StoreError};
 use tally_domain::{BucketId, Digest, LimitId};
+use tally_ports::store::{NamedBucket, StoreError};
 
 /// Stores a bucket's name, which never changes.
 pub fn put_name(c: &Connection, named: &NamedBucket) -> Result<(), StoreError> {

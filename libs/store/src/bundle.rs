@@ -4,9 +4,9 @@ use crate::read::name;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::rules::ActiveBundle;
-use tally_domain::ports::store::{BundleRow, BundleWrite, StoreError, VetoRow};
 use tally_domain::{Digest, NodeName, UnixMillis};
+use tally_ports::store::rules::ActiveBundle;
+use tally_ports::store::{BundleRow, BundleWrite, StoreError, VetoRow};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {

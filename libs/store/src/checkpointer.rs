@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// Log length, in pages, that triggers a checkpoint (16 MiB). A page that changes often is copied once for all its
 /// changes.

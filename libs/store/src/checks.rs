@@ -3,8 +3,8 @@
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, StoreError};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, UnixMillis};
+use tally_ports::store::{BanRow, InterruptedCheck, PendingCheck, StoreError};
 
 pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, reason: &str) -> Result<(), StoreError> {
     run(

@@ -3,8 +3,8 @@
 use crate::sql::{all, column, damaged, run};
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{EpochRow, EpochState, KeyRow, StoreError};
 use tally_domain::{Epoch, KeyName, RequestId, UnixMillis};
+use tally_ports::store::{EpochRow, EpochState, KeyRow, StoreError};
 
 /// Stores a key's row.
 pub fn put_key(c: &Connection, name: &KeyName, row: &KeyRow) -> Result<(), StoreError> {

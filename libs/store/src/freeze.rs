@@ -3,9 +3,9 @@
 use crate::read::name;
 use crate::sql::{all, column, run};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::store::rules::KeyBlockers;
-use tally_domain::ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
 use tally_domain::{Digest, FreezeId, FreezeName, KeyName, Scope};
+use tally_ports::store::rules::KeyBlockers;
+use tally_ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {

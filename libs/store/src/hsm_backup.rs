@@ -9,11 +9,11 @@ use crate::SqliteStore;
 use crate::read::{name, number};
 use crate::sql::{all, column, first, run, sqlite_error};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::hsm_backup::{
+use tally_domain::{Digest, KeyName, UnixMillis};
+use tally_ports::store::StoreError;
+use tally_ports::store::hsm_backup::{
     BackupWrite, HsmBackupStore, KeyCopy, KeyImage, RestoreRow, SavedFile, TrackedKey, UnsavedChanges,
 };
-use tally_domain::{Digest, KeyName, UnixMillis};
 
 /// Applies one write.
 pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {

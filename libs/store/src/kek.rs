@@ -3,9 +3,9 @@
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, run};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::{KekVersionRow, KekWrite, StoreError};
 use tally_domain::{KekNumber, KekState, KekVersion, KeyName, UnixMillis};
+use tally_ports::hsm::{KekId, KeyCheckValue};
+use tally_ports::store::{KekVersionRow, KekWrite, StoreError};
 
 const COLUMNS: &str =
     "SELECT kek, number, id, check_value, transfer, state, destroy_at, made_at, wraps FROM kek_version";

@@ -1,4 +1,4 @@
-//! Durable state of one node in one SQLite file, behind [`tally_domain::ports::store::Store`].
+//! Durable state of one node in one SQLite file, behind [`tally_ports::store::Store`].
 //!
 //! The store applies each write batch atomically, as the interface's rules allow. It groups many callers' batches into
 //! one transaction and one fsync, or into one entry of the [replicas'](replica) journal. It keeps the audit log
@@ -45,14 +45,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::detached::ContentId;
-use tally_domain::ports::Pending;
-use tally_domain::ports::store::{
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
+use tally_ports::Pending;
+use tally_ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
     EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
     PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
 };
-use tally_domain::reservation::BucketLedger;
-use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use writer::{Role, Writer};
 
 /// Options for opening a store.

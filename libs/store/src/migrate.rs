@@ -2,7 +2,7 @@
 
 use crate::sql::sqlite_error;
 use rusqlite::{Connection, TransactionBehavior};
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// The migrations, in order. Never change a released one; add another instead. Each replica runs them separately, so
 /// none may depend on the time or on randomness.

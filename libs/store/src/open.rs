@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// First SQLite without the WAL-reset bug, which could lose committed data when two connections write and checkpoint.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;

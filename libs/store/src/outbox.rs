@@ -5,8 +5,8 @@ use crate::read::{self, action, name, number};
 use crate::sql::{all, column, first, run};
 use parking_lot::MutexGuard;
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::{Outbox, RequestOrigin, SinkRow, StoreError};
 use tally_domain::{Digest, FreezeName, RequestId, Scope, SinkName, Tenant, UnixMillis};
+use tally_ports::store::{Outbox, RequestOrigin, SinkRow, StoreError};
 
 /// Stores a sink's delivery position.
 pub fn put(c: &Connection, row: &SinkRow) -> Result<(), StoreError> {

@@ -5,11 +5,11 @@ use rusqlite::{Connection, Row, params};
 use std::str::FromStr;
 use tally_domain::detached::ContentId;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{
+use tally_domain::{Action, Attempt, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
+use tally_ports::store::{
     AttemptRow, AttemptState, CheckpointRow, HsmKeyRow, KeyRow, PeerHead, RequestRow, RequestState, ReserveId,
     StoreError,
 };
-use tally_domain::{Action, Attempt, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 const REQUEST_COLUMNS: &str =
     "SELECT tenant, request, intent_digest, client, key, action, claimed_at, refused, result, updated_at,

@@ -17,7 +17,7 @@ use crate::sql::{damaged, sqlite_error};
 use crate::writer::{Owner, Role};
 use changes::Changes;
 use rusqlite::TransactionBehavior;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// The schema that this program reads and writes.
 pub const SCHEMA: u32 = MIGRATIONS.len() as u32;

@@ -6,11 +6,11 @@ mod totals;
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
-use tally_domain::ports::store::{ReservationKey, StoreError, rules};
 use tally_domain::reservation::{
     BucketLedger, Claimant, INTERVALS_MAX, Units, VotedReservation, horizon_ms, largest_reservation,
 };
 use tally_domain::{BucketId, BucketReservation, Digest, Interval, RequestId, Reservations, UnixMillis};
+use tally_ports::store::{ReservationKey, StoreError, rules};
 
 const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
 

@@ -5,7 +5,7 @@ use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::KeyName;
 use tally_domain::key::end::RetirementState;
-use tally_domain::ports::store::{RetirementRow, RetirementWrite, StoreError};
+use tally_ports::store::{RetirementRow, RetirementWrite, StoreError};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, key: &KeyName, write: &RetirementWrite) -> Result<(), StoreError> {

@@ -2,7 +2,7 @@
 
 use crate::replica::changes;
 use rusqlite::{Connection, Error, ErrorCode, Params, Row, ToSql, ffi};
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// Runs a statement that returns no rows. Returns the number of rows changed.
 ///

@@ -5,13 +5,13 @@ use crate::sql::{all, column, damaged, first, run};
 use crate::{SqliteStore, bucket_names, reservations};
 use rusqlite::{Connection, Row, params};
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::ports::store::rules::{Read, RequestRef};
-use tally_domain::ports::store::{
+use tally_domain::reservation::VotedReservation;
+use tally_domain::{Action, BucketId, Digest, KeyName, RequestId, UnixMillis};
+use tally_ports::store::rules::{Read, RequestRef};
+use tally_ports::store::{
     BucketRow, RequestIdRow, ReservationKey, StateSyncRow, StateSyncStore, StateSyncWrite, StoreError, SyncSourceRow,
     SyncedKeyName,
 };
-use tally_domain::reservation::VotedReservation;
-use tally_domain::{Action, BucketId, Digest, KeyName, RequestId, UnixMillis};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {

@@ -7,15 +7,15 @@ use rusqlite::{Connection, Params, params};
 use tally_domain::activation::BundleName;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::rules::{
+use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
+use tally_ports::hsm::KekId;
+use tally_ports::store::rules::{
     ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
 };
-use tally_domain::ports::store::{
+use tally_ports::store::{
     ApprovalRow, AttemptId, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow, StateSyncRow,
     SyncSourceRow, SyncedKeyName,
 };
-use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
 
 pub struct SqlTables<'a>(pub &'a Connection);
 

@@ -10,10 +10,10 @@ use crate::{approvals, bucket_names, bundle, checks, freeze, kek, read, reservat
 use rusqlite::types::Value;
 use rusqlite::{Connection, params};
 use std::fmt::Write as _;
-use tally_domain::ports::store::tokens::RotationKind;
-use tally_domain::ports::store::{StoreError, WriteBatch};
 use tally_domain::token::{Fingerprint, IndexKeyNumber, TokenDomain};
 use tally_domain::{BucketId, Digest, NodeName, RequestId, Subject, Tenant};
+use tally_ports::store::tokens::RotationKind;
+use tally_ports::store::{StoreError, WriteBatch};
 
 /// The identifiers of the rows to read.
 pub struct RowIds {

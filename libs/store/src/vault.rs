@@ -13,14 +13,14 @@ pub(super) use issue::subject_id;
 use crate::SqliteStore;
 use crate::sql::{column, damaged, first};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, RequiredDomainState};
-use tally_domain::ports::store::tokens::{
+use tally_domain::token::{CardToken, DomainState, Fingerprint, IndexKeyNumber, Reuse, TokenDomain};
+use tally_domain::{RequestId, Subject};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault::{self as rules, RequiredDomainState};
+use tally_ports::store::tokens::{
     DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, RotationKind, RotationRow, TokenRow,
     Vault, VaultConflict, VaultWrite,
 };
-use tally_domain::token::{CardToken, DomainState, Fingerprint, IndexKeyNumber, Reuse, TokenDomain};
-use tally_domain::{RequestId, Subject};
 
 /// Applies one write.
 pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {

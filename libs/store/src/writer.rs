@@ -12,8 +12,8 @@ use rusqlite::{Connection, Transaction, TransactionBehavior};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
-use tally_domain::ports::Pending;
-use tally_domain::ports::store::{Committed, StoreError, WriteBatch};
+use tally_ports::Pending;
+use tally_ports::store::{Committed, StoreError, WriteBatch};
 
 /// Maximum number of queued write batches. A longer queue means that the disk is far behind, and it is better to fail
 /// early.

@@ -1,6 +1,6 @@
 //! Signed bundles: one DSSE envelope, signed by m of n policy admins, each chained to the one before it (S-2.3, S-2.4).
 
-use super::header::{BUNDLE_TYPE, Body, FORMAT, Header, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity};
+use super::header::{BUNDLE_TYPE, FORMAT, Header, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity};
 use super::{Admins, BUNDLE_MAX_BYTES, Bundle, FILES_MAX, Files, content};
 use crate::error::{BundleError, BundleVerifyError};
 use prost::Message as _;
@@ -9,6 +9,7 @@ use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
 use tally_domain::passkey::SignatureWeight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClusterId, Digest, UnixMillis};
+use tally_formats::BundleBody;
 
 /// The maximum overhead of an envelope: file names, lengths and signatures.
 const FRAME_MAX_BYTES: usize = 64 * 1024;
@@ -203,8 +204,8 @@ impl From<BundleError> for BundleVerifyError {
 }
 
 /// Reads a body strictly. The layout of a later version has an error of its own.
-fn body(payload: &[u8]) -> Result<Body, BundleVerifyError> {
-    let body = Body::decode(payload).map_err(|_| BundleVerifyError::NotCanonical)?;
+fn body(payload: &[u8]) -> Result<BundleBody, BundleVerifyError> {
+    let body = BundleBody::decode(payload).map_err(|_| BundleVerifyError::NotCanonical)?;
     if body.format != FORMAT {
         return Err(BundleVerifyError::UnknownFormat { found: body.format, known: FORMAT });
     }
@@ -215,7 +216,7 @@ fn body(payload: &[u8]) -> Result<Body, BundleVerifyError> {
     Ok(body)
 }
 
-fn header(body: &Body) -> Result<Header, BundleVerifyError> {
+fn header(body: &BundleBody) -> Result<Header, BundleVerifyError> {
     let previous = match body.previous.as_slice() {
         [] => None,
         bytes => Some(Digest::from_slice(bytes).ok_or(BundleVerifyError::NotCanonical)?),
@@ -230,7 +231,7 @@ fn header(body: &Body) -> Result<Header, BundleVerifyError> {
     })
 }
 
-fn files(body: Body) -> Result<Files, BundleVerifyError> {
+fn files(body: BundleBody) -> Result<Files, BundleVerifyError> {
     let count = body.files.len();
     let files: Files = body.files.into_iter().map(|f| (f.path, f.content)).collect();
     if files.len() == count { Ok(files) } else { Err(BundleVerifyError::NotCanonical) }

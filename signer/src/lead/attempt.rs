@@ -10,8 +10,8 @@ use crate::session::FailedSession;
 use crate::sign_permit::Permit;
 use crate::sign_session::SignInputs;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::WriteBatch;
 
 /// How an attempt ended without a result.
 pub(super) enum AttemptError {

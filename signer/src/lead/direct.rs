@@ -12,8 +12,8 @@ use crate::session::{FailedSession, SessionError, concat_batches};
 use crate::sign_permit::Permit;
 use crate::sign_session::{SignInputs, failure};
 use prost::Message as _;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Attempt, NodeName, Reason, Refusal, UnixMillis};
+use tally_ports::store::WriteBatch;
 
 /// A first attempt for which the leader has voted before asking its peer.
 pub(super) struct DirectAttempt {

@@ -11,10 +11,10 @@ use crate::result::{SignResult, check, complete_batch};
 use crate::sign_permit::SignRequest;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_domain::ports::store::AttemptState;
 use tally_domain::roster::Roster;
 use tally_domain::vote::Abandonment;
 use tally_domain::{Attempt, NodeName, Reason, Refusal};
+use tally_ports::store::AttemptState;
 
 /// The state of a request after the peers have been asked.
 pub(super) enum RecoveryState {

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use tally_audit::event::Origin;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::AttemptState;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, NodeName, PartyIndex, Reason, Refusal, Reservations, SignerSet};
 use tally_mpc::Presigned;
+use tally_ports::store::AttemptState;
 
 /// A leader's proposal for a request, unchecked.
 #[derive(Debug, Clone)]

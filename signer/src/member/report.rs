@@ -6,9 +6,9 @@ use crate::recovery::{AttemptOutcome, AttemptReport};
 use crate::sign_session::abandon_batch;
 use prost::Message as _;
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{AttemptRow, AttemptState};
 use tally_domain::vote::{Abandonment, QuorumCertificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal};
+use tally_ports::store::{AttemptRow, AttemptState};
 
 /// A node's state for a request. The leader verifies all of it.
 #[derive(Debug, Clone)]

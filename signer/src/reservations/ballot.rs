@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::event::EventBody;
 use tally_domain::boot::{BadSignedMessage, BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, Quorum, UnixMillis};
+use tally_ports::store::{AttemptId, Write, WriteBatch};
 
 /// The data that a session adds to a permit, so that it can be voted for.
 #[derive(Debug, Clone, PartialEq, Eq)]

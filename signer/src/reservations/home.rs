@@ -17,12 +17,12 @@ use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{AttemptId, NamedBucket, Write, WriteBatch};
 use tally_domain::reservation::Claimant;
 use tally_domain::roster::Roster;
 use tally_domain::vote::{HomeTask, QuorumCertificate, VoteBody};
 use tally_domain::{Attempt, Charge, Digest, NodeName, Quorum, Reason, Refusal, Reservations, UnixMillis};
 use tally_policy::{Bundle, DecisionRequest, PolicyAction, buckets, charges, decide};
+use tally_ports::store::{AttemptId, NamedBucket, Write, WriteBatch};
 
 /// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] mints it.
 #[derive(Debug)]

@@ -6,7 +6,6 @@ use crate::reservations::ballot::{SessionBinding, reservation_write, vote_body};
 use crate::sign_permit::Permit;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::reservation::{BucketLedger, Claimant, ISSUED_AT_TOLERANCE_MS, ReservationConflict};
 use tally_domain::time::format_duration;
 use tally_domain::vote::VoteBody;
@@ -14,6 +13,7 @@ use tally_domain::{
     BucketId, BucketReservation, Charge, Interval, LimitId, NodeName, Reason, Refusal, Reservations, SignerSet,
     UnixMillis,
 };
+use tally_ports::store::WriteBatch;
 
 /// Maximum number of reserved ranges that a voter reports to a leader. A busy limit bucket has more, but these are
 /// enough to find free budget.

@@ -2,8 +2,8 @@
 
 use super::Failure;
 use crate::reservations::BucketConflict;
-use tally_domain::ports::store::{BanRow, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
+use tally_ports::store::{BanRow, WriteBatch};
 
 /// The outcome that a leader gets from a failed session.
 #[derive(Debug)]

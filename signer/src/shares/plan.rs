@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::key::change::join_names;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{EpochState, Store};
 use tally_domain::reason::Cause;
 use tally_domain::roster::Roster;
 use tally_domain::{Epoch, KeyName, NodeName, PartyIndex, Quorum, Reason, Refusal, RequestId, UnixMillis};
 use tally_mpc::ResharePlan;
+use tally_ports::store::{EpochState, Store};
 
 /// A node's report on a key's epochs. It is untrusted: a false report can only make a change fail.
 #[derive(Debug, Clone, Default)]

@@ -18,10 +18,10 @@ use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::join_names;
-use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, Write, WriteBatch};
 use tally_domain::{Attempt, DerivationPath, Digest, NodeName, PartyIndex, UnixMillis};
 use tally_mpc::{BareShare, Fault, KeygenOutput, Progress, Protocol, Reshare, SessionContext, SessionId};
+use tally_ports::hsm::SealingKeyId;
+use tally_ports::store::{EpochWrite, Write, WriteBatch};
 
 /// The inputs of a session.
 pub struct SharesInputs {

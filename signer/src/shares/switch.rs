@@ -12,9 +12,9 @@ use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, Store, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Attempt, KeyName, NodeName, Quorum, Reason, Refusal, UnixMillis};
+use tally_ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, Store, Write, WriteBatch};
 
 /// One node's part of an [`EpochCertificate`].
 #[derive(Debug, Clone)]

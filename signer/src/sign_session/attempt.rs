@@ -12,11 +12,11 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, Write, WriteBatch};
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, PartyIndex, SignerSet, UnixMillis};
 use tally_mpc::{KeyShare, Protocol, SessionContext};
 use tally_policy::Bundle;
+use tally_ports::store::{AttemptId, Write, WriteBatch};
 
 /// The inputs of a session.
 pub struct SignInputs {

@@ -11,10 +11,10 @@ use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{HsmKeyRow, StateSyncWrite, Store, StoreError, SyncedKeyName, Write, WriteBatch};
 use tally_domain::roster::Roster;
 use tally_domain::{Epoch, HsmKeyRecord, KeyName, NodeName, Refusal, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::{HsmKeyRow, StateSyncWrite, Store, StoreError, SyncedKeyName, Write, WriteBatch};
 
 /// Number of names resolved per write batch. Their certificates can be verified in a fraction of a second.
 const NAMES_PER_BATCH: u32 = 64;

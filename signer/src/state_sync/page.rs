@@ -55,7 +55,7 @@ pub struct Reservation {
     pub last_ms: u64,
 }
 
-/// A limit bucket ([`BucketRow`](tally_domain::ports::store::LineRow)).
+/// A limit bucket ([`BucketRow`](tally_ports::store::LineRow)).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Bucket {
     /// The bucket's ID.
@@ -75,7 +75,7 @@ pub struct Bucket {
     pub values: Vec<String>,
 }
 
-/// A [`SyncedKeyName`](tally_domain::ports::store::ToldName).
+/// A [`SyncedKeyName`](tally_ports::store::ToldName).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyEntry {
     /// The name.

@@ -10,11 +10,11 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::inherited::{InheritedRequest, Objection};
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::ports::store::{NamedBucket, StateSyncWrite, SyncSourceRow, SyncedKeyName, Write};
 use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
 use tally_domain::{Approval, BucketId, Digest, Interval, KeyName, LimitId, Reason, Refusal, RequestId, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::{NamedBucket, StateSyncWrite, SyncSourceRow, SyncedKeyName, Write};
 
 /// Maximum number of pages from one sync source. This allows a billion requests, more than a node's disk holds.
 const PAGES_MAX: u64 = 1 << 20;

@@ -7,11 +7,11 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use tally_domain::approval::Verdict;
 use tally_domain::inherited::{InheritedRequest, OBJECTION_MAX_BYTES, Objection};
-use tally_domain::ports::store::{BucketRow, FreezeState, RequestIdRow, Store, reservation_key};
 use tally_domain::reservation::VotedReservation;
 use tally_domain::roster::Roster;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Action, BucketId, Digest, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_ports::store::{BucketRow, FreezeState, RequestIdRow, Store, reservation_key};
 
 /// Maximum number of rows read for a page. Votes share the database connection, and this many rows delay them by a few
 /// milliseconds.

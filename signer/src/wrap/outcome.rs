@@ -1,15 +1,17 @@
 //! Turns the HSM's output into one durable write batch, and only then into a response to the client.
 
-use crate::intent::VerifiedIntent;
 use crate::boot::BootIdentity;
 use crate::freeze::unless_frozen;
+use crate::intent::VerifiedIntent;
 use crate::kek::request_ref;
 use crate::request::complete;
 use crate::reservations::HomeWork;
 use prost::Message as _;
 use tally_audit::event::{EventBody, Wrapped};
-use tally_domain::ports::store::{KekWrite, Write, WriteBatch};
-use tally_domain::{Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey};
+use tally_domain::{
+    Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
+};
+use tally_ports::store::{KekWrite, Write, WriteBatch};
 
 /// The stored response, which omits the plaintext. Field numbers match `UnwrapResponse` and similar messages in
 /// `proto/`.

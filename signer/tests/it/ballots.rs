@@ -3,9 +3,9 @@
 use crate::world::*;
 use tally_domain::boot::{BadSignedMessage, SignedMessage};
 use tally_domain::dsse::SigningKey;
-use tally_domain::ports::store::Write;
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::*;
+use tally_ports::store::Write;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::reservations::{BadVote, Ballot, BallotError, SessionBinding, vote, vote_body};
 

@@ -5,9 +5,9 @@ use prost::Message as _;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::merkle::{Frontier, consistency_proof, leaf_hash, root};
 use tally_domain::boot::BootCert;
-use tally_domain::ports::store::PeerHead;
 use tally_domain::restored::{Acceptance, LastLogEntry, Start};
 use tally_domain::{Digest, Incarnation};
+use tally_ports::store::PeerHead;
 use tally_signer::boot::BootIdentity;
 use tally_signer::fence::{
     ConsistencyProof, CurrentState, FenceReason, HeartbeatContent, HeartbeatVerdict, LostState, PeerRecord,

@@ -4,9 +4,9 @@ use crate::frozen::{freezes_of, frozen, notes};
 use crate::keks::*;
 use crate::world::*;
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
-use tally_domain::ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_domain::*;
+use tally_ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
+use tally_ports::store::{FreezeWrite, Write, WriteBatch};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{admit_create_hsm, register_name_batch};
 use tally_signer::kek::{

@@ -3,11 +3,11 @@
 use crate::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
-use tally_domain::ports::store::{KekWrite, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, commitment};
 use tally_domain::*;
+use tally_ports::hsm::{GeneratedKek, KekId, KeyCheckValue};
+use tally_ports::store::{KekWrite, Write};
 use tally_signer::admit::{VerifiedIntent, verify_intent};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};

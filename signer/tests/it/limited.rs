@@ -5,10 +5,10 @@ use crate::world::*;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::evidence::{Contradiction, NoProof, prove};
-use tally_domain::ports::store::Write;
 use tally_domain::reservation::{BucketLedger, CERTIFICATE_TTL_MS, Claimant};
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
+use tally_ports::store::Write;
 use tally_signer::admit::Permit;
 use tally_signer::reservations::{
     Ballot, BallotError, NonSignerVote, ReservationError, SessionBinding, attach_reservations, check_vote_request,

@@ -2,9 +2,9 @@
 
 use crate::world::*;
 use prost::Message as _;
-use tally_domain::ports::store::Write;
 use tally_domain::vote::VoteBody;
 use tally_domain::*;
+use tally_ports::store::Write;
 use tally_signer::admit::Permit;
 use tally_signer::reservations::{SessionBinding, vote_body};
 use tally_signer::result::{SignResult, build, check, complete_batch};

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
-use tally_domain::ports::store::{BanRow, Write, WriteBatch};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_ports::store::{BanRow, Write, WriteBatch};
 use tally_signer::session::{self, Failure, SessionExit};
 
 #[derive(Default)]

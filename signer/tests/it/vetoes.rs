@@ -2,8 +2,8 @@
 
 use crate::world::*;
 use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
-use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::*;
+use tally_ports::store::{BundleWrite, Write, WriteBatch};
 use tally_signer::admit::verify_intent;
 use tally_signer::evaluate::{ApprovalInput, KeyView, evaluate};
 use tally_signer::request::Permit;

@@ -2,7 +2,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
-use crate::harness::released::current_program;
+use crate::harness::programs;
 use crate::harness::telemetry::metric_value;
 use std::os::unix::fs::PermissionsExt as _;
 use tally_client::BackupsInfo;
@@ -80,7 +80,7 @@ pub async fn drill(cluster: &Cluster) {
         let mut drill = std::process::Command::new("sh");
         drill
             .args(["-c", "umask 077 && exec \"$@\"", "sh"])
-            .arg(current_program("tally-recover"))
+            .arg(programs::path("tally-recover"))
             .current_dir(cluster.dir.path());
         let done = drill
             .args(format!("drill keyless --recovery-key node-1.pem {}", recovery_share_args(0)).split(' '))

@@ -1,13 +1,13 @@
 //! A membership change made through the command line.
 
 use crate::harness::admins;
-use crate::harness::released::current_program;
+use crate::harness::programs;
 use crate::harness::wait::wait_blocking;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 fn tally(dir: &Path, args: &str) -> Command {
-    let mut command = Command::new(current_program("tally"));
+    let mut command = Command::new(programs::path("tally"));
     command.args(args.split(' ')).current_dir(dir).env("TALLY_PROFILE", "d/client/profile.toml");
     command
 }

@@ -12,10 +12,10 @@ use std::sync::LazyLock;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::ports::store::hsm_backup::{
+use tally_domain::{Digest, KekState, SecretBytes};
+use tally_ports::store::hsm_backup::{
     CardImage, DomainImage, DomainKeyImage, KeyCopy, KeyImage, PageImage, PageRef, VersionImage,
 };
-use tally_domain::{Digest, KekState, SecretBytes};
 use tally_recovery::drill::Receipt;
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
 use tally_recovery::{Backup, Decryptor, Draft, Grant, Kind, Label, RecoveryError, RecoveryKey, RecoveryShare, share};

@@ -12,7 +12,6 @@ use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{KeyRetirement, RetirementVote};
 use tally_domain::limit::{BucketId, Charge};
 use tally_domain::outcome::{Outcome, Progress};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
@@ -20,6 +19,7 @@ use tally_domain::{
     HsmScheme, Incarnation, Interval, LimitId, Material, PublicKey, Purpose, RequestId, Reservations, Scheme, Scope,
     Threshold,
 };
+use tally_ports::hsm::{KekId, KeyCheckValue};
 
 pub const DICTIONARY: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0}\u{0}\u{0}"];
 

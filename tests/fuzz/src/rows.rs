@@ -4,10 +4,10 @@ use crate::state::{batches, domain, names, next_batch};
 use crate::target::Verdict;
 use std::cell::RefCell;
 use std::sync::LazyLock;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::SealedCard;
 use tally_domain::token::{CardToken, DataKeyNumber};
 use tally_node::testing::{open_vault_row, vault_row};
+use tally_ports::store::StoreError;
+use tally_ports::store::tokens::SealedCard;
 use tally_store::testing::{Cell, Change, TamperOutcome, TamperableDb};
 use tally_tokenization::Pan;
 

@@ -3,9 +3,9 @@
 use crate::rounds;
 use crate::target::Verdict;
 use crate::world;
-use tally_domain::ports::hsm::KekId;
 use tally_domain::{Digest, EncryptionContext, KekNumber, SecretBytes, WrapLabel, WrappedKey};
 use tally_mpc::KeyShare;
+use tally_ports::hsm::KekId;
 
 /// Decodes wrapped data. Any change to its label must change the associated data.
 pub fn wrapped_key(bytes: &[u8]) -> Verdict {

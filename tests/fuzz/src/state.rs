@@ -6,15 +6,6 @@ use tally_domain::activation::BundleName;
 use tally_domain::approval;
 use tally_domain::freeze::FreezeName;
 use tally_domain::limit::{BucketId, Charge};
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::tokens::{
-    CardFacts, CursorWrite, DomainKek, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, VaultWrite,
-    WrappedKey,
-};
-use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedBucket,
-    PendingApprovalRow, ReserveId, Write, WriteBatch,
-};
 use tally_domain::reservation::Claimant;
 use tally_domain::token::{
     Bin, Brand, CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
@@ -22,6 +13,15 @@ use tally_domain::token::{
 use tally_domain::{
     Action, ApproverName, Attempt, BucketReservation, ClientId, Digest, DomainName, Epoch, FreezeId, Incarnation,
     Interval, KekNumber, KekState, KekVersion, KeyName, LimitId, RequestId, Reservations, Scope, Subject,
+};
+use tally_ports::hsm::{KekId, KeyCheckValue};
+use tally_ports::store::tokens::{
+    CardFacts, CursorWrite, DomainKek, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, VaultWrite,
+    WrappedKey,
+};
+use tally_ports::store::{
+    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedBucket,
+    PendingApprovalRow, ReserveId, Write, WriteBatch,
 };
 use tally_store::testing::RowIds;
 

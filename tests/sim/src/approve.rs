@@ -11,8 +11,8 @@ use rand::RngExt as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{ApprovalRow, RequestState, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
+use tally_ports::store::{ApprovalRow, RequestState, WriteBatch};
 use tally_signer::admit::{self, SignRequest, VerifiedIntent};
 use tally_signer::approval::{
     ApprovalQuery, ApprovalState, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch,

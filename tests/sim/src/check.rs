@@ -13,9 +13,9 @@ use tally_audit::verify::{BundleRules, ExportedLog, Report, TrustedInputs, verif
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::evidence::shared_bucket;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{AttemptRow, AttemptState};
 use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal, Scheme};
+use tally_ports::store::{AttemptRow, AttemptState};
 use tally_signer::admit;
 use tally_signer::result::check;
 

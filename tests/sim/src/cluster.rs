@@ -19,8 +19,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal, UnixMillis};
+use tally_ports::store::{Write, WriteBatch};
 use tally_signer::member::ProposalResponse;
 
 /// Events in one run before it counts as stuck: a run of five requests takes some thousands.

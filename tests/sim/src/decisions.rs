@@ -4,8 +4,8 @@
 use crate::cluster::{Cluster, Interruption};
 use crate::journal::RequestKey;
 use tally_audit::event::{EventBody, Origin};
-use tally_domain::ports::store::{ReserveId, Write, WriteBatch};
 use tally_domain::{NodeName, Refusal};
+use tally_ports::store::{ReserveId, Write, WriteBatch};
 use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::recovery::stored_result;
 

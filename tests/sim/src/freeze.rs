@@ -12,8 +12,8 @@ use tally_audit::event::Origin;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Freeze, FreezeId, FreezeName, NodeName, Scope, Tenant};
+use tally_ports::store::WriteBatch;
 use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::freeze::{SignedFreeze, admit_freeze, admit_unfreeze, unfreeze_batch};
 

@@ -5,8 +5,8 @@ use crate::cluster::Cluster;
 use crate::journal::RequestKey;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tally_domain::ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, Write, WriteBatch};
 use tally_domain::{KeyName, NodeName};
+use tally_ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, Write, WriteBatch};
 
 /// How often a write without fsync finds that the operating system has flushed the writes before it.
 const FLUSHED: f64 = 0.2;

@@ -8,9 +8,9 @@ use crate::world::machine_identity;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::merkle::{Frontier, consistency_proof, leaf_hash, root};
 use tally_domain::boot::BootCert;
-use tally_domain::ports::store::PeerHead;
 use tally_domain::restored::LastLogEntry;
 use tally_domain::{Digest, Incarnation, NodeName};
+use tally_ports::store::PeerHead;
 use tally_signer::fence::{
     ConsistencyProof, CurrentState, HeartbeatContent, HeartbeatVerdict, PeerRecord, find_lost_state, may_resume,
 };

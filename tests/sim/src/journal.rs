@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, PendingApprovalRow,
-    RequestRow, RequestState, ReserveId, StoreError, Write, WriteBatch,
-};
 use tally_domain::reservation::BucketLedger;
 use tally_domain::{
     ApproverName, Attempt, BucketId, Digest, Freeze, Incarnation, KeyName, NodeName, RequestId, Tenant,
+};
+use tally_ports::store::{
+    ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, PendingApprovalRow,
+    RequestRow, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
 use tally_signer::freeze::{Freezes, SignedFreeze};
 

@@ -11,11 +11,11 @@ use prost::Message as _;
 use rand::RngExt as _;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::quorum::{BadRosterChange, RosterChange, check_successor};
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
+use tally_ports::store::{BundleWrite, Write, WriteBatch};
 
 /// The probability, per event, that a lagging node receives the next bundle, or that a new machine retries state sync.
 const CATCH_UP: f64 = 0.03;

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 use tally_cli_support::output::field;
 use tally_client::{InterruptedCheckInfo, NodeInfo};
-use tally_domain::ports::store::INTERRUPTIONS_MAX;
+use tally_ports::store::INTERRUPTIONS_MAX;
 
 /// Formats the bans and interrupted checks as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {

@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::HsmStatus;
+use tally_ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};

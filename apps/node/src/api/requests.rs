@@ -6,8 +6,8 @@ use crate::request::full_result;
 use crate::wire;
 use std::sync::Arc;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletKind};
+use tally_ports::store::{RequestRow, RequestState};
 use tally_proto::v1;
 
 /// The default and maximum number of requests per page.

@@ -6,9 +6,9 @@ use crate::node::{Node, now};
 use crate::request::offload_for_row;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
+use tally_ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_proto::v1;
 use tally_signer::approval::ApprovalState;
 

@@ -6,11 +6,11 @@ use crate::wire::signed_message_out;
 use tally_chains::bitcoin::{self, AddressType};
 use tally_chains::{Wallet, solana};
 use tally_domain::key::KeyCertificate;
-use tally_domain::ports::store::KekVersionRow;
 use tally_domain::{
     Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, Network, PublicKey, Purpose, Scheme,
 };
 use tally_policy::Bundle;
+use tally_ports::store::KekVersionRow;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.

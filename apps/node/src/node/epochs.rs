@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{EpochRow, Store};
 use tally_domain::{Epoch, KeyName, NodeName, Refusal, RequestId};
+use tally_ports::store::{EpochRow, Store};
 use tokio::time::Instant;
 
 /// The in-memory state of key epochs.

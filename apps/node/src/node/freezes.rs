@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
-use tally_domain::ports::store::{FreezeState, Store};
 use tally_domain::{Digest, Freeze, FreezeName, KeyName, NodeName, Reason, Refusal};
+use tally_ports::store::{FreezeState, Store};
 use tally_signer::freeze::{Freezes as Ledger, SignedFreeze};
 
 /// A freeze or unfreeze, which must reach every node.

@@ -4,8 +4,8 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{NodeName, Reason, Refusal};
+use tally_ports::store::{Store, StoreError};
 
 /// The status of this machine's state sync.
 pub struct StateSyncStatus {

@@ -4,8 +4,8 @@ use crate::disk::commit;
 use crate::node::{Node, now};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::{BanRow, Write};
 use tally_domain::{Digest, KeyName, NodeName};
+use tally_ports::store::{BanRow, Write};
 use tally_proto::v1;
 use tally_signer::session::ban_batch;
 

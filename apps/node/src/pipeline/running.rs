@@ -7,8 +7,8 @@ use crate::node::inflight::Guard;
 use crate::node::now;
 use crate::request::decisions;
 use std::sync::Arc;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::WriteBatch;
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
 

@@ -9,9 +9,9 @@ use aws_lc_rs::signature::{
     RsaKeyPair,
 };
 use std::collections::BTreeMap;
-use tally_domain::ports::store::hsm_backup::{CardImage, DomainImage};
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
 use tally_domain::{Digest, HsmScheme, Material, PublicKey, SecretBytes};
+use tally_ports::store::hsm_backup::{CardImage, DomainImage};
 use tally_recovery::hsm_backup::{KeyFile, Reader};
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
 use tally_tokenization::{DomainSpec, Pan};
@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
 
 /// A blob encrypted by a KEK starts with a version and the KEK's ID, and its plaintext starts with a digest
-/// (`hsm-adapter/src/seal.rs`).
+/// (`hsm-adapter/src/worker_session/seal.rs`).
 const BLOB_HEADER_BYTES: usize = 17;
 const BLOB_DIGEST_BYTES: usize = 32;
 

@@ -6,7 +6,7 @@ use crate::health::unreachable_status;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, PinState};
+use tally_ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, PinState};
 
 /// The state of the process, shared between the supervisor and callers.
 pub struct ProcessState {

@@ -14,7 +14,7 @@ use crate::worker_session::WorkerSession;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use tally_domain::SecretBytes;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::hsm::HsmError;
+use tally_ports::hsm::HsmError;
 use zeroize::Zeroizing;
 
 /// First byte of such a blob.

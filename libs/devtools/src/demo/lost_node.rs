@@ -20,7 +20,8 @@ use tally_domain::{Epoch, KeyName, NodeName, Purpose, Scheme};
 use tally_tokenization::pan::Form;
 
 /// The recovery shares of two of node-1's three custodians.
-const RECOVERY_SHARE_ARGS: &str = "--part custodians/node-1/part-1.txt --part custodians/node-1/part-3.txt";
+const RECOVERY_SHARE_ARGS: &str =
+    "--recovery-share custodians/node-1/part-1.txt --recovery-share custodians/node-1/part-3.txt";
 
 /// Timeout for backups, which are written within two seconds of a change.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ mod server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
-use tally_domain::ports::store::{Store as _, StoreError, WriteBatch};
+use tally_ports::store::{Store as _, StoreError, WriteBatch};
 use tally_replica::testing::free_port;
 use tally_replica::testing::{Postgres, url};
 use tally_replica::{Database, Durability, Follower, FollowerState, JournalKey, Ownership, Replica, ReplicaError};

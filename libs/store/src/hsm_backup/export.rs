@@ -4,11 +4,11 @@ use crate::read::{self, number};
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::KeyName;
-use tally_domain::ports::store::hsm_backup::{
+use tally_ports::store::hsm_backup::{
     BucketImage, CardImage, DataKeyImage, DomainImage, DomainKeyImage, FingerprintImage, ImportImage, KeyCopy,
     KeyImage, PageImage, PageRef, RotationImage, UnsavedChanges, VersionImage,
 };
-use tally_domain::ports::store::{Conflict, StoreError};
+use tally_ports::store::{Conflict, StoreError};
 
 pub fn unsaved(c: &Connection, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
     let sql = "SELECT changes, domain, older_kind IS NULL FROM backup_key WHERE name = ?1";

@@ -2,11 +2,11 @@
 
 use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::hsm_backup::{CardImage, DomainImage, KeyImage, PageImage, SEALS_LOST_MAX};
-use tally_domain::ports::store::tokens::VaultConflict;
 use tally_domain::{HsmKeyRecord, KeyName};
+use tally_ports::hsm::KekId;
+use tally_ports::store::StoreError;
+use tally_ports::store::hsm_backup::{CardImage, DomainImage, KeyImage, PageImage, SEALS_LOST_MAX};
+use tally_ports::store::tokens::VaultConflict;
 
 pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> Result<(), StoreError> {
     let record = HsmKeyRecord::from_bytes(&image.record)

@@ -4,11 +4,11 @@ use crate::read;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
 use std::collections::BTreeSet;
-use tally_domain::ports::store::hsm_backup::PAGE_ROWS;
-use tally_domain::ports::store::tokens::{CursorWrite, KeyToDestroy, KeyWrite, VaultWrite};
-use tally_domain::ports::store::{KekWrite, RetirementWrite, StoreError, Write};
 use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{HsmKeyRecord, KekState, KeyName};
+use tally_ports::store::hsm_backup::PAGE_ROWS;
+use tally_ports::store::tokens::{CursorWrite, KeyToDestroy, KeyWrite, VaultWrite};
+use tally_ports::store::{KekWrite, RetirementWrite, StoreError, Write};
 
 /// The kinds of rows on a backup page. A card token's row stores its own page number. `backup_row` stores it for the
 /// other kinds.

@@ -7,7 +7,7 @@ use prost::Message;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, ToSql, params_from_iter};
 use std::cell::RefCell;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Changes {

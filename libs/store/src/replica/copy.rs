@@ -10,7 +10,7 @@ use rusqlite::types::ValueRef;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use tally_domain::Digest;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 
 /// A summary of one table's contents.
 #[derive(Debug, Clone, PartialEq, Eq)]

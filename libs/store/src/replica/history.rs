@@ -4,9 +4,9 @@ use super::{Position, ReplicationStatus, Term};
 use crate::read::{log_size, number};
 use crate::sql::{column, damaged, first, run, sqlite_error};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::hsm_backup::BackupWrite;
-use tally_domain::ports::store::tokens::VaultWrite;
-use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, StoreError, Write, WriteBatch};
+use tally_ports::store::hsm_backup::BackupWrite;
+use tally_ports::store::tokens::VaultWrite;
+use tally_ports::store::{BundleWrite, FreezeWrite, KekWrite, StoreError, Write, WriteBatch};
 
 /// The two bookkeeping tables. They differ between a store and its copies while it is moved to another backend.
 pub const TABLES: [&str; 2] = ["replica", "term"];

@@ -5,9 +5,9 @@ use super::{all_ranges as pieces, counts_from, group_ranges, of_claimant};
 use crate::sql::{all, column};
 use rusqlite::{Connection, Params, params};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::ports::store::StoreError;
 use tally_domain::reservation::{Claimant, Units, VotedReservation, horizon_ms, largest_reservation};
 use tally_domain::{BucketId, BucketReservation, Digest, UnixMillis};
+use tally_ports::store::StoreError;
 
 /// Computes the sum with one scan of the whole bucket.
 pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError> {

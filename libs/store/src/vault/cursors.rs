@@ -4,9 +4,9 @@ use super::live_domain;
 use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault as rules;
-use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, RotationKind, RotationState, VaultConflict};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault as rules;
+use tally_ports::store::tokens::{CursorWrite, ImportRow, RotationKind, RotationState, VaultConflict};
 
 pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
     match write {

@@ -3,11 +3,11 @@
 use super::{find, in_state, live_domain};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, RequiredDomainState};
-use tally_domain::ports::store::tokens::{NewDomain, VaultConflict};
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{KekNumber, UnixMillis};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault::{self as rules, RequiredDomainState};
+use tally_ports::store::tokens::{NewDomain, VaultConflict};
 
 pub fn put(c: &Connection, new: &NewDomain) -> Result<(), StoreError> {
     let existing = super::read::domain(c, &new.domain)?;

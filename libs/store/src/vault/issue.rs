@@ -5,11 +5,11 @@ use super::{Domain, active_domain};
 use crate::hsm_backup::track;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
-use tally_domain::ports::store::tokens::{NewToken, TokenConflict, VaultConflict};
 use tally_domain::token::{CardToken, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Subject, UnixMillis};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault::{self as rules, CurrentDataKey};
+use tally_ports::store::tokens::{NewToken, TokenConflict, VaultConflict};
 
 /// The domain state that new card tokens are checked against.
 struct IssueContext {

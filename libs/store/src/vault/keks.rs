@@ -4,12 +4,12 @@ use super::enum_column;
 use crate::read::number;
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::hsm::{IndexKeyId, KekId};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault as rules;
-use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, KekKind, KeyToDestroy, VaultConflict};
 use tally_domain::token::{IndexKeyNumber, TokenDomain, VersionState};
 use tally_domain::{KekNumber, UnixMillis};
+use tally_ports::hsm::{IndexKeyId, KekId};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault as rules;
+use tally_ports::store::tokens::{DomainKek, DomainKekRow, KekKind, KeyToDestroy, VaultConflict};
 
 /// Kinds of keys in `doomed_key`; the first two also in `domain_kek`.
 const SEALING: u8 = 1;

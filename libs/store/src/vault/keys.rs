@@ -4,10 +4,10 @@ use super::{cursors, live_domain};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
-use tally_domain::ports::store::tokens::{KeyWrite, ResealedCard, RotationKind, VaultConflict, WrappedKey};
 use tally_domain::token::{CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault::{self as rules, CurrentDataKey};
+use tally_ports::store::tokens::{KeyWrite, ResealedCard, RotationKind, VaultConflict, WrappedKey};
 
 pub fn apply(c: &Connection, write: &KeyWrite) -> Result<(), StoreError> {
     match write {

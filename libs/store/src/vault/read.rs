@@ -4,16 +4,16 @@ use super::{cursors, enum_column};
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::{
-    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, RotationKind, RotationRow, SealedCard, TokenRow,
-    WrappedKey,
-};
 use tally_domain::token::{
     Bin, Brand, CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, StoredState,
     TokenDomain, VersionState,
 };
 use tally_domain::{KekNumber, RequestId, Subject, UnixMillis};
+use tally_ports::store::StoreError;
+use tally_ports::store::tokens::{
+    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, RotationKind, RotationRow, SealedCard, TokenRow,
+    WrappedKey,
+};
 
 const DOMAIN: &str = "SELECT tenant, name, record, home, reuse, state, made_at FROM token_domain";
 const TOKEN: &str = "SELECT t.token, t.state, t.data_key, t.iv, t.sealed, t.brand, t.bin, t.last4, t.digits, s.name,

@@ -5,10 +5,10 @@ use crate::hsm_backup::track;
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, TokenState};
-use tally_domain::ports::store::tokens::{TokenConflict, VaultConflict};
 use tally_domain::token::{CardToken, StoredState, TokenDomain};
+use tally_ports::store::StoreError;
+use tally_ports::store::rules::vault::{self as rules, TokenState};
+use tally_ports::store::tokens::{TokenConflict, VaultConflict};
 
 pub fn spend(c: &Connection, domain: &TokenDomain, token: &CardToken, at: UnixMillis) -> Result<(), StoreError> {
     let id = active_domain(c, domain)?.id;

@@ -14,7 +14,7 @@ mod writes;
 
 use crate::helpers::replay::{self, ReplayedDir};
 use std::path::PathBuf;
-use tally_domain::ports::store::Store;
+use tally_ports::store::Store;
 use tally_sim::journal::JournalStore;
 
 struct Engine {

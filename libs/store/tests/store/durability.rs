@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tally_domain::Incarnation;
-use tally_domain::ports::store::{AttemptState, Committed, Conflict, Store, StoreError, Write, WriteBatch};
+use tally_ports::store::{AttemptState, Committed, Conflict, Store, StoreError, Write, WriteBatch};
 use tally_store::{Options, SqliteStore};
 
 fn log_entry(n: u64, part: u8) -> Vec<u8> {

@@ -4,9 +4,9 @@ use crate::helpers::*;
 use rusqlite::{Connection, params};
 use tally_domain::Incarnation;
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::{Approvals as _, AttemptState, Conflict, Store as _, Write};
 use tally_domain::reservation::Claimant;
 use tally_domain::{BucketId, Digest, Interval, UnixMillis};
+use tally_ports::store::{Approvals as _, AttemptState, Conflict, Store as _, Write};
 use tally_store::SqliteStore;
 
 /// The migrations that make up schema 12.

@@ -5,9 +5,9 @@ pub mod replay;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
-use tally_domain::ports::Pending;
-use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, Store, StoreError, Write, WriteBatch};
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
+use tally_ports::Pending;
+use tally_ports::store::{AttemptId, Committed, Conflict, ReserveId, Store, StoreError, Write, WriteBatch};
 
 struct Unpark(Thread);
 

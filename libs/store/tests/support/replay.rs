@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use std::path::Path;
 use std::sync::Arc;
-use tally_domain::ports::store::StoreError;
+use tally_ports::store::StoreError;
 use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;

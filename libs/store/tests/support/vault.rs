@@ -4,16 +4,16 @@ use super::helpers::replay::{ReplayedDir, store};
 use super::helpers::wait;
 use std::path::PathBuf;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::tokens::{
-    CardFacts, CursorWrite, DomainKek, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, Vault as _,
-    VaultConflict, VaultWrite, WrappedKey,
-};
-use tally_domain::ports::store::{Committed, Store as _, StoreError, Write, WriteBatch};
 use tally_domain::token::{
     Bin, Brand, CardToken, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, TokenDomain,
 };
 use tally_domain::{DomainName, KekNumber, KeyName, NodeName, Subject, Tenant, UnixMillis};
+use tally_ports::hsm::KekId;
+use tally_ports::store::tokens::{
+    CardFacts, CursorWrite, DomainKek, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, Vault as _,
+    VaultConflict, VaultWrite, WrappedKey,
+};
+use tally_ports::store::{Committed, Store as _, StoreError, Write, WriteBatch};
 use tally_store::SqliteStore;
 
 pub const AT: UnixMillis = UnixMillis(1_795_298_460_000);

@@ -6,15 +6,15 @@ use super::rows::{Rows, attempt_key, has_ended, request_key};
 use tally_domain::activation::BundleName;
 use tally_domain::key::KeyState;
 use tally_domain::key::end::RetirementState;
-use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
-use tally_domain::ports::store::{
+use tally_domain::reservation::{Claimant, Reservations};
+use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
+use tally_ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
+use tally_ports::store::{
     ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, Committed,
     Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyRow, PeerHead, PendingCheck,
     RequestRow, RequestState, ReserveId, RetirementRow, RetirementWrite, StoreError, UnfreezeRow, VetoRow, Write,
     WriteBatch,
 };
-use tally_domain::reservation::{Claimant, Reservations};
-use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 
 const FOUND: &str = "the rules have found the row";
 

@@ -4,15 +4,15 @@ use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};
 use tally_domain::activation::BundleName;
 use tally_domain::detached::ContentId;
-use tally_domain::ports::Pending;
-use tally_domain::ports::store::rules::Tables as _;
-use tally_domain::ports::store::{
+use tally_domain::reservation::BucketLedger;
+use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
+use tally_ports::Pending;
+use tally_ports::store::rules::Tables as _;
+use tally_ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
     EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
     PendingApprovalRow, PendingCheck, RequestRow, RetirementRow, Store, StoreError, UnfreezeRow, VetoRow, WriteBatch,
 };
-use tally_domain::reservation::BucketLedger;
-use tally_domain::{BucketId, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant};
 
 /// The rows of a [`Journal`](super::Journal) as a [`Store`].
 #[derive(Default)]

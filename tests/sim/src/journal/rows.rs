@@ -7,20 +7,20 @@ use tally_domain::approval::Verdict;
 use tally_domain::detached::ContentId;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
-};
-use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow, FreezeState,
-    HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead, PendingApprovalRow, PendingCheck,
-    RequestRow, RequestState, RetirementRow, StateSyncRow, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow,
-};
 use tally_domain::reservation::BucketLedger;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
     ApproverName, Attempt, BucketId, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName,
     Tenant,
+};
+use tally_ports::hsm::KekId;
+use tally_ports::store::rules::{
+    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+};
+use tally_ports::store::{
+    ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow, FreezeState,
+    HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead, PendingApprovalRow, PendingCheck,
+    RequestRow, RequestState, RetirementRow, StateSyncRow, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow,
 };
 
 /// SQLite's tables as maps, without the vault.

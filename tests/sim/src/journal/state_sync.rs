@@ -3,13 +3,13 @@
 use super::port::JournalStore;
 use super::rows::{Rows, request_key};
 use tally_domain::inherited::InheritedRequest;
-use tally_domain::ports::store::rules::{self, Read, RequestRef, Tables as _};
-use tally_domain::ports::store::{
+use tally_domain::reservation::{BucketLedger, VotedReservation};
+use tally_domain::{BucketId, KeyName};
+use tally_ports::store::rules::{self, Read, RequestRef, Tables as _};
+use tally_ports::store::{
     BucketRow, RequestIdRow, RequestState, ReservationKey, StateSyncRow, StateSyncStore, StateSyncWrite, SyncSourceRow,
     SyncedKeyName, reservation_key,
 };
-use tally_domain::reservation::{BucketLedger, VotedReservation};
-use tally_domain::{BucketId, KeyName};
 
 impl Rows {
     pub fn store_state_sync(&mut self, write: StateSyncWrite) {

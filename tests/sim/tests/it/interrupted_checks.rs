@@ -1,8 +1,8 @@
 //! A node makes no presignature with a peer whose checks were interrupted too often, in any role.
 
 use crate::{ECDSA, assert_no_violations};
-use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{NodeName, Reason, Refusal};
+use tally_ports::store::INTERRUPTIONS_MAX;
 use tally_sim::{Cluster, Faults};
 
 /// A cluster whose first node has counted `times` interruptions for the second.

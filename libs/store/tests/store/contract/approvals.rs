@@ -3,8 +3,8 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::*;
 use tally_domain::*;
+use tally_ports::store::*;
 
 fn waiting(n: u64, bundle: u8) -> PendingApprovalRow {
     PendingApprovalRow {

@@ -4,8 +4,8 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::*;
 use tally_domain::*;
+use tally_ports::store::*;
 
 const AT: UnixMillis = UnixMillis(7);
 

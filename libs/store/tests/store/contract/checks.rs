@@ -2,8 +2,8 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, Write};
 use tally_domain::{Digest, Epoch, UnixMillis};
+use tally_ports::store::{BanRow, InterruptedCheck, PendingCheck, Write};
 
 #[test]
 fn ban_keeps_its_original_cause() {

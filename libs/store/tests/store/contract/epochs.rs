@@ -3,8 +3,8 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::*;
 use tally_domain::*;
+use tally_ports::store::*;
 
 const AT: UnixMillis = UnixMillis(7);
 

@@ -2,8 +2,8 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::ports::store::*;
 use tally_domain::*;
+use tally_ports::store::*;
 
 fn name(by: &str, id: u8) -> FreezeName {
     FreezeName { by: node(by), id: FreezeId([id; 16]) }

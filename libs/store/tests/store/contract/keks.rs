@@ -2,9 +2,9 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::{Conflict, KekWrite, Store, Write};
 use tally_domain::{KekNumber, KekState, KekVersion, UnixMillis};
+use tally_ports::hsm::{KekId, KeyCheckValue};
+use tally_ports::store::{Conflict, KekWrite, Store, Write};
 
 fn name_keks(s: &dyn Store) {
     for name in ["vault", "other"] {

@@ -10,10 +10,10 @@ use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::detached::ContentId;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::*;
 use tally_domain::reservation::Claimant;
 use tally_domain::*;
+use tally_ports::hsm::{KekId, KeyCheckValue};
+use tally_ports::store::*;
 
 const SEEDS: u64 = 12;
 const BATCHES: u64 = 400;

@@ -6,9 +6,9 @@ use crate::helpers::replay::ReplayedDir;
 use crate::helpers::*;
 use proptest::prelude::*;
 use std::path::Path;
-use tally_domain::ports::store::{Conflict, Store, StoreError, Write, WriteBatch};
 use tally_domain::reservation::{BucketLedger, Claimant, ReservationConflict, horizon_ms};
 use tally_domain::{BucketId, BucketReservation, Charge, Digest, Interval, LimitId, Reservations, UnixMillis};
+use tally_ports::store::{Conflict, Store, StoreError, Write, WriteBatch};
 use tally_store::SqliteStore;
 
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);

@@ -4,9 +4,9 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::key::end::{KeyRetirement, RetirementState};
-use tally_domain::ports::store::RetirementWrite::{Destroyable, EraseShare, Erased};
-use tally_domain::ports::store::*;
 use tally_domain::*;
+use tally_ports::store::RetirementWrite::{Destroyable, EraseShare, Erased};
+use tally_ports::store::*;
 
 const AT: UnixMillis = UnixMillis(7);
 

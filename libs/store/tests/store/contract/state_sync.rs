@@ -4,11 +4,11 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::inherited::{InheritedRequest, Objection};
-use tally_domain::ports::store::StateSyncWrite::{AdoptHsmKey, Begin, Finish, Name, Progress, PrunedBefore, Request};
-use tally_domain::ports::store::Write::StateSync;
-use tally_domain::ports::store::*;
 use tally_domain::reservation::{Claimant, ReservationConflict, VotedReservation};
 use tally_domain::*;
+use tally_ports::store::StateSyncWrite::{AdoptHsmKey, Begin, Finish, Name, Progress, PrunedBefore, Request};
+use tally_ports::store::Write::StateSync;
+use tally_ports::store::*;
 
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
 const BUCKET: BucketId = BucketId(Digest([1; 32]));

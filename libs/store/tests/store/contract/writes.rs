@@ -3,10 +3,10 @@
 use super::engines;
 use crate::helpers::*;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{
+use tally_domain::{Attempt, ClientId, Digest, Incarnation, Tenant, UnixMillis};
+use tally_ports::store::{
     AttemptRow, AttemptState, CheckpointRow, Conflict, RequestState, ReserveId, Store, StoreError, Write, WriteBatch,
 };
-use tally_domain::{Attempt, ClientId, Digest, Incarnation, Tenant, UnixMillis};
 
 fn state(s: &dyn Store, n: u64) -> RequestState {
     s.request(&tenant(), &request(n)).unwrap().unwrap().state

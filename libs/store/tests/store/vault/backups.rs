@@ -3,15 +3,15 @@
 use crate::helpers::{self, replay};
 use crate::vault_helpers::*;
 use std::collections::HashMap;
-use tally_domain::ports::store::Write;
-use tally_domain::ports::store::hsm_backup::{
-    BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
-};
-use tally_domain::ports::store::tokens::{
-    CursorWrite, ImportRow, KeyWrite, NewToken, ResealedCard, TokenConflict, Vault as _, VaultConflict, VaultWrite,
-};
 use tally_domain::token::{DataKeyNumber, Reuse};
 use tally_domain::{ClusterId, Digest, HsmKeyRecord, KeyName, Material, Purpose};
+use tally_ports::store::Write;
+use tally_ports::store::hsm_backup::{
+    BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
+};
+use tally_ports::store::tokens::{
+    CursorWrite, ImportRow, KeyWrite, NewToken, ResealedCard, TokenConflict, Vault as _, VaultConflict, VaultWrite,
+};
 use tally_store::SqliteStore;
 
 /// More than two pages.

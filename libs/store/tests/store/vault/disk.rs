@@ -2,8 +2,8 @@
 
 use crate::vault_helpers::*;
 use std::path::Path;
-use tally_domain::ports::store::tokens::{KeyWrite, NewToken, ResealedCard, Vault as _, VaultWrite};
 use tally_domain::token::{DataKeyNumber, Reuse};
+use tally_ports::store::tokens::{KeyWrite, NewToken, ResealedCard, Vault as _, VaultWrite};
 use tally_store::SqliteStore;
 
 /// Which of these byte strings are in a file of the directory.

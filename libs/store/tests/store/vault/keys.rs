@@ -3,14 +3,14 @@
 use crate::helpers::replay::store;
 use crate::vault_helpers::*;
 use rusqlite::Connection;
-use tally_domain::ports::hsm::IndexKeyId;
-use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::{
+use tally_domain::token::{CardToken, DataKeyNumber, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState};
+use tally_domain::{KekNumber, RequestId, UnixMillis};
+use tally_ports::hsm::IndexKeyId;
+use tally_ports::store::StoreError;
+use tally_ports::store::tokens::{
     CursorWrite, DomainKek, ImportRow, KekKind, KeyToDestroy, KeyWrite, NewDomain, NewToken, ResealedCard,
     RotationKind, RotationState, TokenConflict, Vault as _, VaultConflict, VaultWrite, WrappedKey,
 };
-use tally_domain::token::{CardToken, DataKeyNumber, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState};
-use tally_domain::{KekNumber, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::rotation::{Rotation, Running};
 

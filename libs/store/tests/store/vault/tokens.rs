@@ -7,12 +7,12 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rusqlite::{Connection, params};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tally_domain::ports::store::tokens::{
-    KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
-};
-use tally_domain::ports::store::{Store as _, StoreError, Write, WriteBatch};
 use tally_domain::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Tenant, UnixMillis};
+use tally_ports::store::tokens::{
+    KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
+};
+use tally_ports::store::{Store as _, StoreError, Write, WriteBatch};
 use tally_store::SqliteStore;
 use tally_tokenization::bind::row_aad;
 
