@@ -11,15 +11,27 @@ use super::tree::SourceFile;
 /// Imports every released type of the SDK. The compiler keeps those types as they are.
 const RELEASED: &str = "tests/compat/sdk/types.rs";
 
+/// Re-exports renamed types under their released names.
+const RENAMED: &str = "clients/rust/src/renamed.rs";
+
 /// The fuzz targets' access to the decoders, behind a feature. It is not part of the SDK.
 const TESTING: &str = "src/testing.rs";
 
 /// The names of the released types; none if there is no released program, so that every type counts as new.
 pub fn released(root: &Path) -> BTreeSet<String> {
-    let tokens = lex(&fs::read_to_string(root.join(RELEASED)).unwrap_or_default()).tokens;
-    let words = words(&tokens);
-    let imports = words.split(|word| *word == ";").filter_map(|item| item.strip_prefix(&["use", "tally_client"]));
-    imports.flatten().map(|word| (*word).to_owned()).collect()
+    let read = |path| lex(&fs::read_to_string(root.join(path)).unwrap_or_default()).tokens;
+    let (program, aliases) = (read(RELEASED), read(RENAMED));
+    let program = words(&program);
+    let imports = program.split(|word| *word == ";").filter_map(|item| item.strip_prefix(&["use", "tally_client"]));
+    let mut names: BTreeSet<_> = imports.flatten().map(|word| (*word).to_owned()).collect();
+    for alias in words(&aliases).windows(3) {
+        if let [new, "as", old] = alias
+            && names.contains(*old)
+        {
+            names.insert((*new).to_owned());
+        }
+    }
+    names
 }
 
 /// Checks one file of `clients/rust/src`.
