@@ -2,6 +2,7 @@
 
 mod abi;
 mod accounts;
+pub(crate) mod actions;
 mod address;
 mod admins;
 mod assets;

@@ -1,12 +1,10 @@
 //! Finds permits that implicitly let a client freeze, unfreeze or veto on behalf of other tenants.
 
 use crate::bundle::Bundle;
+use crate::bundle::actions::{self, RuleAction};
 use crate::bundle::rules::{Effect, Rule};
 use cedar_policy::{ActionConstraint, Policy, ResourceConstraint};
 use std::collections::BTreeSet;
-
-/// The actions that can affect the whole cluster.
-const CLUSTER_WIDE_ACTIONS: [&str; 3] = ["freeze", "unfreeze", "veto_policy"];
 
 impl Bundle {
     /// Returns each such permit with its action, if the roster has more than one tenant. Such a permit names no
@@ -28,7 +26,6 @@ fn cluster_wide_actions(rule: &Rule) -> impl Iterator<Item = &'static str> {
         Some(ActionConstraint::In(actions)) => actions.iter().map(|a| a.id().unescaped().to_owned()).collect(),
         Some(ActionConstraint::Any) | None => Vec::new(),
     };
-    CLUSTER_WIDE_ACTIONS
-        .into_iter()
+    actions::names(RuleAction::is_cluster_wide)
         .filter(move |action| any_resource && !checks_scope && named.iter().any(|name| name == action))
 }

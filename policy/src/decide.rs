@@ -14,7 +14,7 @@ use crate::amount::whole_units;
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::Effect;
-use crate::bundle::{Asset, Bundle};
+use crate::bundle::{Asset, Bundle, actions};
 use crate::charges::charges;
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
@@ -22,7 +22,7 @@ use cedar_policy::{Context, Request, RestrictedExpression};
 use exact::ExactFields;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
-use tally_domain::{ApproverName, ClientId, Edition, LimitId, Network, Reason, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Edition, ExactNetwork, LimitId, Reason, UnixMillis};
 
 /// The maximum number of near misses in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 pub const NEAR_MISSES_MAX: usize = 16;
@@ -131,10 +131,8 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
 }
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
-    let is_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
     let attestations = VerifiedAttestations::at(bundle, request.attestations, now);
-    let evaluator =
-        Evaluator { bundle, client: request.client, key: request.subject(), is_domain, approvals, attestations, now };
+    let evaluator = Evaluator { bundle, client: request.client, key: request.subject(), approvals, attestations, now };
     if let PolicyAction::Sign(facts) = request.action
         && let Err(denied) = evaluator.check_network(facts)
     {
@@ -144,30 +142,30 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::Sign(Facts::Transaction(tx)) => evaluator.transaction(tx),
         PolicyAction::Sign(Facts::Spend(spend)) => evaluator.spend(spend),
         PolicyAction::Sign(Facts::Message(message) | Facts::AddressProof(AddressProof { message, .. })) => {
-            evaluator.evaluate("sign_message", "message", message_record(message))
+            evaluator.evaluate("sign_message", message_record(message))
         }
         PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque(opaque),
-        PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", "raw", raw_record(raw)),
+        PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
-            let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", "raw", raw_record(raw)));
+            let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", raw_record(raw)));
             pending::combine(each).unwrap_or_else(|| deny_with_error("the list has no digests".into()))
         }
         PolicyAction::Sign(Facts::Payment(payment)) => evaluator.payment(payment),
         PolicyAction::Sign(Facts::TypedData(typed)) => evaluator.typed_data(typed),
-        PolicyAction::CreateKey(spec) => evaluator.evaluate("create_key", "spec", spec_record(spec)),
-        PolicyAction::CreateHsmKey(spec) => evaluator.evaluate("create_key", "spec", hsm_spec_record(spec)),
-        PolicyAction::RetireKey(end, key) => evaluator.evaluate(end.action().as_str(), "key", key_record(&key.shape)),
+        PolicyAction::CreateKey(spec) => evaluator.evaluate("create_key", spec_record(spec)),
+        PolicyAction::CreateHsmKey(spec) => evaluator.evaluate("create_key", hsm_spec_record(spec)),
+        PolicyAction::RetireKey(end, key) => evaluator.evaluate(end.action().as_str(), key_record(&key.shape)),
         PolicyAction::ChangeShares(facts) => {
-            evaluator.evaluate(facts.params.change.action().as_str(), "shares", records::shares_record(facts))
+            evaluator.evaluate(facts.params.change.action().as_str(), records::shares_record(facts))
         }
         PolicyAction::Wrap(facts) => evaluator.wrap(&facts),
         PolicyAction::CreateKek => evaluator.create_kek(),
         PolicyAction::ChangeKek(change, version) => evaluator.change_kek(change, version),
         PolicyAction::Token(facts) => evaluator.token(&facts),
         PolicyAction::ManageDomain(facts) => evaluator.manage_domain(&facts),
-        PolicyAction::Freeze(scope) => evaluator.evaluate("freeze", "freeze", scope_record(scope)),
-        PolicyAction::Unfreeze(scope) => evaluator.evaluate("unfreeze", "freeze", scope_record(scope)),
-        PolicyAction::VetoPolicy(version) => evaluator.evaluate("veto_policy", "bundle", bundle_record(version)),
+        PolicyAction::Freeze(scope) => evaluator.evaluate("freeze", scope_record(scope)),
+        PolicyAction::Unfreeze(scope) => evaluator.evaluate("unfreeze", scope_record(scope)),
+        PolicyAction::VetoPolicy(version) => evaluator.evaluate("veto_policy", bundle_record(version)),
     }
 }
 
@@ -177,8 +175,6 @@ struct Evaluator<'a> {
     bundle: &'a Bundle,
     client: &'a ClientId,
     key: &'a str,
-    /// Whether `key` is the name of a token domain.
-    is_domain: bool,
     approvals: &'a Approvals,
     attestations: VerifiedAttestations<'a>,
     now: UnixMillis,
@@ -229,7 +225,7 @@ impl Evaluator<'_> {
             ("fee".into(), fee),
         ];
         record.extend(exact.fields(&resolved.amount));
-        self.evaluate("sign", "tx", record)
+        self.evaluate("sign", record)
     }
 
     fn native(&self, chain: &str) -> Option<&Asset> {
@@ -248,7 +244,7 @@ impl Evaluator<'_> {
             None => facts.description.clone(),
         };
         let record = vec![("chain".into(), text(&facts.chain)), ("to".into(), self.address(&facts.to))];
-        match self.evaluate("sign_opaque", "opaque", record) {
+        match self.evaluate("sign_opaque", record) {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
                 let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
@@ -263,8 +259,8 @@ impl Evaluator<'_> {
         RestrictedExpression::new_entity_uid(self.bundle.vocabulary.address(address))
     }
 
-    fn evaluate(&self, action: &str, record: &str, fields: Fields) -> Decision {
-        let Some(request) = self.request(action, record, fields) else {
+    fn evaluate(&self, action: &str, fields: Fields) -> Decision {
+        let Some(request) = self.request(action, fields) else {
             return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
         let Bundle { rules, entities, .. } = self.bundle;
@@ -292,21 +288,21 @@ impl Evaluator<'_> {
     }
 
     /// The request in Cedar's terms, checked against the schema.
-    fn request(&self, action: &str, record: &str, fields: Fields) -> Option<Request> {
-        let vocabulary = &self.bundle.vocabulary;
+    fn request(&self, action: &str, fields: Fields) -> Option<Request> {
+        let (vocabulary, descriptor) = (&self.bundle.vocabulary, actions::find(action)?);
         let now = vec![
             ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),
             ("weekday".into(), RestrictedExpression::new_long(self.now.weekday_utc().into())),
         ];
         let facts = [
-            (record.into(), RestrictedExpression::new_record(fields).ok()?),
+            (descriptor.record.into(), RestrictedExpression::new_record(fields).ok()?),
             ("now".into(), RestrictedExpression::new_record(now).ok()?),
         ];
         let context = Context::from_pairs(facts.into_iter().chain(self.attestations.records()));
         Request::new(
             vocabulary.client(self.client.as_str()),
             vocabulary.action(action),
-            if self.is_domain { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
+            if descriptor.is_on_domain() { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
             context.ok()?,
             Some(vocabulary.request_schema()),
         )
@@ -343,7 +339,7 @@ fn deny_with_error(error: String) -> Decision {
 
 /// Returns opaque facts for an asset that assets.toml omits or lists as another kind, so that its value is unknown.
 fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
-    let name = Network::of_chain(chain).map_or(chain, |network| network.name());
+    let name = ExactNetwork::of_chain(chain).map_or(chain, |network| network.name());
     let (to, what) = match asset.contract() {
         None => (to, format!("the native coin of `{name}`")),
         Some(contract) if chain.is_empty() => (contract, format!("{} {contract}", asset_kind(asset))),

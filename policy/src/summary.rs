@@ -18,7 +18,7 @@ use tally_domain::facts::{
     AddressProof, Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, OpaqueFacts, PaymentFacts,
     TransactionFacts,
 };
-use tally_domain::{Digest, Edition, Network, UnixMillis};
+use tally_domain::{Digest, Edition, ExactNetwork, UnixMillis};
 
 /// The summary that an approver sees, and the digest that the approval signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,7 +133,7 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
 }
 
 fn opaque(facts: &OpaqueFacts, why: &str) -> String {
-    match Network::of_chain(&facts.chain) {
+    match ExactNetwork::of_chain(&facts.chain) {
         Some(network) => format!("opaque on {network}: {}", sanitize(why)),
         None => format!("opaque on {}, to {}: {}", sanitize(&facts.chain), sanitize(&facts.to), sanitize(why)),
     }

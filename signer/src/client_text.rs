@@ -2,7 +2,7 @@
 //! are also used to explain a denial by a rule that requires readable text.
 
 use tally_chains::not_readable;
-use tally_domain::{Action, ContentKind, Edition, Intent};
+use tally_domain::{Edition, Intent, PayloadKind};
 use tally_policy::{Bundle, ClientText, Decision, Denial};
 
 /// The attribute in rules that says whether a message is text.
@@ -16,11 +16,7 @@ pub(crate) fn client_text(edition: Edition, intent: &Intent) -> ClientText<'_> {
 }
 
 fn message(intent: &Intent) -> Option<&[u8]> {
-    let is_message = matches!(
-        intent.kind,
-        ContentKind::Message | ContentKind::PersonalMessage | ContentKind::BitcoinMessage | ContentKind::SolanaMessage
-    );
-    (intent.action == Action::Sign && is_message).then_some(&intent.content)
+    intent.payload_kind().is_ok_and(PayloadKind::is_message).then_some(&intent.content)
 }
 
 /// If a rule that requires readable text caused a denial, adds the reason why the message is not readable.

@@ -13,7 +13,7 @@ use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{
-    ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind,
+    ContentKind, Digest, Intent, NodeName, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletFormat,
 };
 use tally_mpc::{Signature, derive_output, verify};
 use tally_ports::store::{Write, WriteBatch};
@@ -46,8 +46,8 @@ pub struct SignResult {
     /// All signatures in order, if the request asks for a list of them; else empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: Vec<JobResult>,
-    /// The name of the [`WalletKind`], for Bitcoin and Solana content. In that case `signed_payload` is not stored, and
-    /// [`SignResult::assemble`] builds it.
+    /// The name of the [`WalletFormat`], for Bitcoin and Solana content. In that case `signed_payload` is not stored,
+    /// and [`SignResult::assemble`] builds it.
     #[prost(string, tag = "10")]
     pub format: String,
     /// The id of such a transaction, if it has all its signatures.
@@ -133,7 +133,7 @@ impl SignResult {
             ContentKind::EvmTransaction => signed_transaction(&intent.content, &signature).ok_or(Reason::Bug)?,
             _ => Vec::new(),
         };
-        let wallet = if let Some(PayloadKind::Wallet(kind)) = intent.kind.payload() { Some(kind) } else { None };
+        let wallet = intent.wallet_format();
         let is_list =
             all.len() > 1 || intent.kind == ContentKind::RawDigests || wallet.is_some_and(|kind| !kind.is_message());
         let mut result = Self {
@@ -146,7 +146,7 @@ impl SignResult {
             ..Self::default()
         };
         if let Some(kind) = wallet {
-            (result.format, result.source) = (kind.as_str().into(), Some(ContentSource::of(intent)));
+            (result.format, result.source) = (kind.spec().name.into(), Some(ContentSource::of(intent)));
             result.transaction_id = result.assemble(&intent.content)?.transaction_id;
         }
         Ok(result)
@@ -162,7 +162,7 @@ impl SignResult {
             signed_bytes,
             signature: &wire.bytes,
         });
-        let kind = WalletKind::parse(&self.format).ok_or(Reason::Bug)?;
+        let kind = WalletFormat::parse(&self.format).ok_or(Reason::Bug)?;
         Ok(tally_chains::assemble(kind, content, &signatures.collect::<Vec<_>>()).map_err(|_| Reason::Bug)?)
     }
 

@@ -1,7 +1,7 @@
 //! Bitcoin: PSBTs, address proofs (BIP-322), descriptors, and the other digests that Taproot keys sign.
 //!
 //! A PSBT is parsed in layers. `maps` reads its records, `psbt` the transaction, and `coin` verifies each input.
-//! `spend` identifies our inputs and outputs (`keys`, `change`) and produces the policy facts. `answer` inserts the
+//! `spend` identifies our inputs and outputs (`keys`, `change`) and produces the policy facts. `assemble` inserts the
 //! signatures.
 
 mod account;
@@ -22,19 +22,58 @@ pub use assemble::replacing;
 pub use fault::{BadPsbt, PsbtFault, PsbtPart};
 pub use psbt::PSBT_MAX_BYTES;
 
-pub(crate) use assemble::assemble;
 pub(crate) use keys::child;
-pub(crate) use proof::{assemble as assemble_proof, decode as decode_proof};
-pub(crate) use spend::decode;
 
-use crate::{ChainError, ToSign};
+use crate::chain::Chain;
+use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, WalletAddress};
 use bech32::{Fe32, Hrp, hrp, segwit};
 use sha2::{Digest as _, Sha256};
-use tally_domain::{Digest, Network};
+use tally_domain::{Digest, ExactNetwork, Scheme};
 
 /// The hash tag for messages. BIP-340 recommends an application-specific tag, so that a message hash can never be a
 /// transaction digest.
 const MESSAGE_TAG: &str = "tally/message";
+
+pub(crate) struct Bitcoin;
+
+impl Chain for Bitcoin {
+    fn decode_transaction(
+        &self,
+        wallet: &Wallet,
+        network: ExactNetwork,
+        content: &[u8],
+    ) -> Result<Decoded, ChainError> {
+        spend::decode(wallet, network, content)
+    }
+
+    fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
+        // BIP-322 signs an empty message too.
+        proof::decode(wallet, network, content)
+    }
+
+    fn assemble_transaction(
+        &self,
+        content: &[u8],
+        produced: &[ProducedSignature<'_>],
+    ) -> Result<Assembled, ChainError> {
+        assemble::assemble(content, produced)
+    }
+
+    fn assemble_message(&self, content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
+        proof::assemble(content, produced)
+    }
+
+    fn addresses(&self, scheme: Scheme, network: ExactNetwork, public_key: &[u8]) -> Option<Vec<WalletAddress>> {
+        let of_type = |kind: &AddressType| {
+            Some(WalletAddress { network, kind: kind.as_str(), address: address(public_key, *kind, network).ok()? })
+        };
+        AddressType::of(scheme).iter().map(of_type).collect()
+    }
+
+    fn expires(&self, _transaction: &[u8]) -> bool {
+        false
+    }
+}
 
 /// The network to format addresses for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,12 +98,12 @@ pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<Str
 }
 
 /// The network as the `bitcoin` crate names it.
-fn params(network: Network) -> bitcoin::Network {
-    match network {
-        Network::BitcoinTestnet => bitcoin::Network::Testnet,
-        Network::BitcoinTestnet4 => bitcoin::Network::Testnet4,
-        Network::BitcoinSignet => bitcoin::Network::Signet,
-        Network::BitcoinRegtest => bitcoin::Network::Regtest,
+fn params(network: impl Into<ExactNetwork>) -> bitcoin::Network {
+    match network.into() {
+        ExactNetwork::BitcoinTestnet => bitcoin::Network::Testnet,
+        ExactNetwork::BitcoinTestnet4 => bitcoin::Network::Testnet4,
+        ExactNetwork::BitcoinSignet => bitcoin::Network::Signet,
+        ExactNetwork::BitcoinRegtest => bitcoin::Network::Regtest,
         _ => bitcoin::Network::Bitcoin,
     }
 }

@@ -7,7 +7,7 @@ use crate::solana::BadSolana;
 use crate::typed_data::BadTypedData;
 use tally_domain::intent::BadIntent;
 use tally_domain::signatures::SIGNATURES_MAX;
-use tally_domain::{DerivationPath, HsmScheme, Network, Reason, Scheme};
+use tally_domain::{DerivationPath, ExactNetwork, HsmScheme, Reason, Scheme};
 
 /// The reason that content cannot be signed, or that a signature cannot be inserted into it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -153,13 +153,13 @@ pub enum ChainError {
         /// The intent's chain, cut to a sane length.
         given: String,
         /// The main network of the content's family.
-        main: Network,
+        main: ExactNetwork,
     },
     /// The key's scheme is not that of the chain.
-    #[error("{main} requires a key of scheme {}", if *main == Network::Solana { "`ed25519`" } else { "`ecdsa-secp256k1` or `schnorr-secp256k1-taproot`" })]
+    #[error("{main} requires a key of scheme {}", scheme_names(*main))]
     WalletScheme {
         /// The main network of the content's family.
-        main: Network,
+        main: ExactNetwork,
     },
     /// Content of Bitcoin or Solana was given to a decoder that does not know the key.
     #[error("the content can only be read together with its key")]
@@ -181,6 +181,11 @@ pub enum ChainError {
     /// Numbers that no chain accepts as a signature.
     #[error("r, s or the recovery id is out of range, or s is high (EIP-2)")]
     Signature,
+}
+
+fn scheme_names(network: ExactNetwork) -> String {
+    let names: Vec<_> = network.family().spec().schemes.iter().map(|scheme| format!("`{}`", scheme.as_str())).collect();
+    names.join(" or ")
 }
 
 impl ChainError {

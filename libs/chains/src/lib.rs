@@ -20,6 +20,7 @@
 
 mod address;
 pub mod bitcoin;
+mod chain;
 mod error;
 mod evm;
 mod excerpt;
@@ -46,7 +47,7 @@ pub use jobs::{Job, Jobs, ToSign};
 pub use json::{NotJson, OtherDocument, read_json};
 pub use message::{NotReadable, not_readable};
 pub use typed_data::{BadTypedData, DISPLAY_MAX_BYTES, VALUES_MAX};
-pub use wallet::{Assembled, INDEX_MAX, ProducedSignature, Wallet, assemble};
+pub use wallet::{Assembled, INDEX_MAX, ProducedSignature, Wallet, WalletAddress, assemble, expires};
 
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, PayloadKind, Scheme};

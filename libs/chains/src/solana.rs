@@ -16,11 +16,50 @@ pub use fault::BadSolana;
 pub use transaction::{expires, is_framed};
 
 pub(crate) use address::child;
-pub(crate) use proof::{assemble as assemble_proof, decode as decode_proof};
-pub(crate) use spend::decode;
-pub(crate) use transaction::assemble;
 
-use crate::{ChainError, Decoded, ToSign};
+use crate::chain::Chain;
+use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, WalletAddress};
+use tally_domain::{ExactNetwork, Scheme};
+
+pub(crate) struct Solana;
+
+impl Chain for Solana {
+    fn decode_transaction(
+        &self,
+        wallet: &Wallet,
+        network: ExactNetwork,
+        content: &[u8],
+    ) -> Result<Decoded, ChainError> {
+        spend::decode(wallet, network, content)
+    }
+
+    fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
+        if content.is_empty() {
+            return Err(ChainError::Empty);
+        }
+        proof::decode(wallet, network, content)
+    }
+
+    fn assemble_transaction(
+        &self,
+        content: &[u8],
+        produced: &[ProducedSignature<'_>],
+    ) -> Result<Assembled, ChainError> {
+        transaction::assemble(content, produced)
+    }
+
+    fn assemble_message(&self, content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
+        proof::assemble(content, produced)
+    }
+
+    fn addresses(&self, _scheme: Scheme, network: ExactNetwork, public_key: &[u8]) -> Option<Vec<WalletAddress>> {
+        Some(vec![WalletAddress { network, kind: "", address: address(public_key) }])
+    }
+
+    fn expires(&self, transaction: &[u8]) -> bool {
+        expires(transaction)
+    }
+}
 
 /// Rejects a Solana transaction that was submitted as another kind of content. This applies in every edition, because
 /// signing one is never safe.

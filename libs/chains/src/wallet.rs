@@ -1,10 +1,14 @@
 //! Content that can only be decoded together with the key. Ownership of coins and accounts is derived from the public
 //! root alone, so every node reaches the same result.
 
+use crate::chain::chain_for;
 use crate::excerpt::excerpt;
 use crate::{ChainError, Decoded, bitcoin, solana};
 use std::fmt::Write as _;
-use tally_domain::{DerivationPath, Digest, Edition, HsmScheme, Network, PublicKey, Scheme, WalletKind};
+use tally_domain::{
+    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, HsmScheme, Network, PublicKey, Scheme, WalletFormat,
+    WalletKind,
+};
 
 /// Highest address index that counts as the key's own. Funds sent far beyond the indices in use are lost unless the
 /// path is known. Scanning this many addresses takes minutes, and they last a busy wallet for years.
@@ -47,6 +51,20 @@ impl Wallet {
         }
     }
 
+    /// The account's addresses on `chain`, the key's CAIP-2 chain. Without one, they are for the main network of the
+    /// first family that accepts the key's scheme. Returns `None` if the key has no address there.
+    pub fn addresses(&self, chain: Option<&str>) -> Option<Vec<WalletAddress>> {
+        let network = match chain {
+            Some(chain) => ExactNetwork::of_chain(chain).filter(|network| self.can_sign_for(network.family()))?,
+            None => ChainFamily::ALL.iter().find(|family| self.can_sign_for(**family))?.spec().main,
+        };
+        chain_for(network.family()).addresses(self.scheme, network, &self.key_at(&self.account)?)
+    }
+
+    fn can_sign_for(&self, family: ChainFamily) -> bool {
+        family.spec().schemes.contains(&self.scheme)
+    }
+
     /// Whether an ordinary wallet of this account looks at the path: receiving addresses are `0/i`, change is `1/i`.
     pub(crate) fn is_watched(&self, path: &DerivationPath) -> bool {
         matches!(path.steps().strip_prefix(self.account.steps()), Some([0 | 1, 0..=INDEX_MAX]))
@@ -59,26 +77,27 @@ impl Wallet {
     pub fn decode(
         &self,
         edition: Edition,
-        kind: WalletKind,
+        format: impl Into<WalletFormat>,
         chain: &str,
         content: &[u8],
     ) -> Result<Decoded, ChainError> {
-        if edition < Edition::Two {
+        let format: WalletFormat = format.into();
+        let family = format.spec().family;
+        if edition < family.spec().since {
             return Err(ChainError::WalletNeedsEdition);
         }
-        let main = Self::main_network_of(kind);
-        if self.main_network() != main {
+        let main = family.spec().main;
+        if !self.can_sign_for(family) {
             return Err(ChainError::WalletScheme { main });
         }
-        let network = Network::of_chain(chain).filter(|network| network.main() == main);
+        let network = ExactNetwork::of_chain(chain).filter(|network| network.family() == family);
         let network = network.ok_or_else(|| ChainError::Network { given: excerpt(chain), main })?;
-        match kind {
-            // BIP-322 signs an empty message too.
-            WalletKind::BitcoinMessage => bitcoin::decode_proof(self, network, content),
-            _ if content.is_empty() => Err(ChainError::Empty),
-            WalletKind::Psbt => bitcoin::decode(self, network, content),
-            WalletKind::SolanaTransaction => solana::decode(self, network, content),
-            WalletKind::SolanaMessage => solana::decode_proof(self, network, content),
+        if format.is_message() {
+            chain_for(family).decode_message(self, network, content)
+        } else if content.is_empty() {
+            Err(ChainError::Empty)
+        } else {
+            chain_for(family).decode_transaction(self, network, content)
         }
     }
 
@@ -89,6 +108,17 @@ impl Wallet {
             WalletKind::SolanaTransaction | WalletKind::SolanaMessage => Network::Solana,
         }
     }
+}
+
+/// One address of a wallet's account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WalletAddress {
+    /// The network.
+    pub network: ExactNetwork,
+    /// The address type, such as `p2wpkh`. Empty if the chain has only one.
+    pub kind: &'static str,
+    /// The address.
+    pub address: String,
 }
 
 /// One signature from a signing result.
@@ -134,14 +164,23 @@ pub struct Assembled {
 ///
 /// # Errors
 /// [`ChainError::StraySignature`], or the content's parse error.
-pub fn assemble(kind: WalletKind, content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
-    match (kind, produced) {
-        (WalletKind::Psbt, _) => bitcoin::assemble(content, produced),
-        (WalletKind::SolanaTransaction, _) => solana::assemble(content, produced),
-        (WalletKind::BitcoinMessage, [one]) => bitcoin::assemble_proof(content, one),
-        (WalletKind::SolanaMessage, [one]) => solana::assemble_proof(content, one),
-        (WalletKind::BitcoinMessage | WalletKind::SolanaMessage, _) => Err(ChainError::StraySignature),
+pub fn assemble(
+    format: impl Into<WalletFormat>,
+    content: &[u8],
+    produced: &[ProducedSignature<'_>],
+) -> Result<Assembled, ChainError> {
+    let format: WalletFormat = format.into();
+    let chain = chain_for(format.spec().family);
+    match (format.is_message(), produced) {
+        (false, _) => chain.assemble_transaction(content, produced),
+        (true, [one]) => chain.assemble_message(content, one),
+        (true, _) => Err(ChainError::StraySignature),
     }
+}
+
+/// Whether the content is a transaction that its chain accepts only for a short time.
+pub fn expires(format: WalletFormat, content: &[u8]) -> bool {
+    !format.is_message() && chain_for(format.spec().family).expires(content)
 }
 
 /// A memo as facts have it: text as it is, other bytes in hex.

@@ -1,5 +1,6 @@
 //! Names, IDs and other plain values.
 
+pub mod chain;
 pub mod digest;
 pub mod edition;
 pub mod freeze_name;

@@ -15,7 +15,7 @@ pub mod records;
 mod request;
 mod signing;
 
-pub use base::{digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold, time};
+pub use base::{chain, digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold, time};
 pub use cluster::{activation, boot, freeze, quorum, restored, roster};
 pub use crypto::{dsse, spki};
 pub use facts::{account, currency};
@@ -26,6 +26,7 @@ pub use signing::{evidence, outcome, vote};
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
+pub use chain::{ChainFamily, ExactNetwork, WalletFormat};
 pub use currency::Currency;
 pub use digest::Digest;
 pub use edition::Edition;

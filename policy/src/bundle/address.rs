@@ -6,7 +6,7 @@ use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;
-use tally_domain::Edition;
+use tally_domain::{ChainFamily, Edition};
 use toml::Spanned;
 
 /// The expected address format, for error messages.
@@ -24,12 +24,32 @@ const EIP1191_CHAINS: [u64; 2] = [30, 31];
 
 /// Normalizes an address of any chain to the form that facts use.
 pub(crate) fn any_address(text: &str) -> Option<String> {
-    evm_address(text).or_else(|| bitcoin_address(text)).or_else(|| solana_address(text))
+    address_in(Edition::NEWEST, text)
 }
 
 /// An address of a chain that bundles of this edition know.
 pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
-    if edition >= Edition::Two { any_address(text) } else { evm_address(text) }
+    let mut families = ChainFamily::ALL.iter().filter(|family| edition >= family.spec().since);
+    evm_address(text).or_else(|| families.find_map(|family| family_address(*family, text)))
+}
+
+fn family_address(family: ChainFamily, text: &str) -> Option<String> {
+    match family {
+        ChainFamily::Bitcoin => bitcoin_address(text),
+        ChainFamily::Solana => solana_address(text),
+    }
+}
+
+/// Reads the address that identifies an asset other than the family's native coin.
+pub(crate) fn read_token(
+    source: &Source<'_>,
+    family: ChainFamily,
+    given: &Spanned<String>,
+) -> Result<String, BundleError> {
+    match family {
+        ChainFamily::Bitcoin => source.value(given, "contract", "Bitcoin assets cannot have a contract", |_| None),
+        ChainFamily::Solana => source.value(given, "mint", "32 bytes in Base58", solana_address),
+    }
 }
 
 /// Explains why a text is not a valid address in a bundle of this edition.

@@ -8,7 +8,7 @@ use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
-use tally_domain::{Edition, Network};
+use tally_domain::{ChainFamily, Edition, ExactNetwork};
 use toml::Spanned;
 
 /// An asset as rules know it.
@@ -63,7 +63,7 @@ impl Assets {
         for row in &rows.asset {
             let symbol = source.value(&row.symbol, "symbol", NAME_FORM, valid_name)?;
             if let Some(network) =
-                Network::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
+                ExactNetwork::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
             {
                 let (given, canonical) = (network.name().into(), network.chain().into());
                 return Err(
@@ -78,8 +78,8 @@ impl Assets {
             }
             let asset = match (network(&source, row, warnings)?, &row.contract) {
                 (_, None) => AssetRef::Native,
-                (Some(_), Some(mint)) => {
-                    AssetRef::Contract(source.value(mint, "mint", "32 bytes in Base58", address::solana_address)?)
+                (Some(network), Some(token)) => {
+                    AssetRef::Contract(address::read_token(&source, network.family(), token)?)
                 }
                 (None, Some(c)) => AssetRef::Contract(address::read(&source, c, "contract", warnings)?),
             };
@@ -191,19 +191,20 @@ impl Assets {
 
 /// Returns the Bitcoin or Solana network of a row. Edition 1 supports neither, and treats their chain IDs as plain
 /// names.
-fn network(source: &Source<'_>, row: &AssetToml, warnings: &Warnings) -> Result<Option<Network>, BundleError> {
+fn network(source: &Source<'_>, row: &AssetToml, warnings: &Warnings) -> Result<Option<ExactNetwork>, BundleError> {
     let chain = row.chain.get_ref();
-    if warnings.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
+    let mut families = ChainFamily::ALL.iter().map(|family| family.spec());
+    if !families.any(|family| warnings.edition() >= family.since && chain.starts_with(family.namespace)) {
         return Ok(None);
     }
     let known = "docs/integrate/bitcoin.md and docs/integrate/solana.md list the chains";
     let unknown = Problem::UnknownName { what: "Bitcoin or Solana network", name: chain.clone(), known };
-    let network = Network::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
+    let network = ExactNetwork::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
     let (given, want) = match &row.contract {
         None if *row.decimals.get_ref() != network.decimals() => {
             (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL")
         }
-        Some(contract) if network.main() == Network::Bitcoin => {
+        Some(contract) if network.family() == ChainFamily::Bitcoin => {
             (contract.get_ref().clone(), "Bitcoin assets cannot have a contract")
         }
         _ if row.items || row.also.is_some() => {

@@ -11,7 +11,7 @@ use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tally_domain::facts::AssetRef;
-use tally_domain::{Edition, Network};
+use tally_domain::{Edition, ExactNetwork};
 use toml::Spanned;
 
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
@@ -107,7 +107,7 @@ impl Networks {
 
 impl fmt::Display for KeyNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Network::of_chain(&self.chain).map_or(&self.chain, |network| network.name()))?;
+        f.write_str(ExactNetwork::of_chain(&self.chain).map_or(&self.chain, |network| network.name()))?;
         for (setting, cap) in [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate)] {
             cap.iter().try_for_each(|cap| write!(f, ", {setting} {cap}"))?;
         }
@@ -120,14 +120,14 @@ impl fmt::Display for KeyNetwork {
 
 fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
     let evm = |text: &str| canonical::chain(text).filter(|chain| chain == text && !chain.is_empty());
-    let read = |text: &str| Network::parse(text).map(|network| network.chain().to_owned()).or_else(|| evm(text));
+    let read = |text: &str| ExactNetwork::parse(text).map(|network| network.chain().to_owned()).or_else(|| evm(text));
     let chain = source.value(&row.network, "network", NETWORK_FORM, read)?;
-    let main = Network::of_chain(&chain).map(Network::main);
+    let main = ExactNetwork::of_chain(&chain).map(ExactNetwork::main);
     let unused = [
         ("max_fee", row.max_fee.is_some() && main.is_none()),
-        ("max_fee_rate", row.max_fee_rate.is_some() && main != Some(Network::Bitcoin)),
-        ("sponsors", !row.sponsors.is_empty() && main != Some(Network::Solana)),
-        ("program_owners", !row.program_owners.is_empty() && main != Some(Network::Solana)),
+        ("max_fee_rate", row.max_fee_rate.is_some() && main != Some(ExactNetwork::Bitcoin)),
+        ("sponsors", !row.sponsors.is_empty() && main != Some(ExactNetwork::Solana)),
+        ("program_owners", !row.program_owners.is_empty() && main != Some(ExactNetwork::Solana)),
     ];
     if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
         let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and \

@@ -5,7 +5,7 @@ pub(crate) mod canonical;
 mod comparisons;
 mod conditions;
 mod contradictions;
-mod key_lifecycle;
+mod later_actions;
 mod literals;
 mod ranges;
 mod references;
@@ -17,9 +17,8 @@ pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
 pub(crate) use source::numbers as rule_numbers;
 
-use crate::bundle::{
-    Groups, NAME_FORM, Quorum, confusable_character, confusable_in_line, is_call, parse_quorums, valid_name,
-};
+use crate::bundle::actions::{self, RuleAction, Timing};
+use crate::bundle::{Groups, NAME_FORM, Quorum, confusable_character, confusable_in_line, parse_quorums, valid_name};
 use crate::error::{BundleError, Problem};
 use cedar_policy::ffi::DetailedError;
 use cedar_policy::{
@@ -304,11 +303,7 @@ impl Rule {
         let named = |kind: &str, part: &str| {
             self.ast.get(part).map(|scope| references::entity_ids(kind, scope)).unwrap_or_default()
         };
-        let uses = |action: &&str| {
-            action.starts_with("sign")
-                || is_call(action)
-                || matches!(*action, "generate_data_key" | "wrap" | "unwrap" | "rewrap")
-        };
+        let uses = |action: &&str| actions::find(action).is_some_and(RuleAction::uses_key);
         let keys = named("Key", "resource");
         named("Action", "action").iter().any(uses) && (keys.is_empty() || keys.contains(&key))
     }
@@ -397,25 +392,26 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
     }
 }
 
-/// Returns an action of the permit that cannot wait for approval, if there is one. A request to sign, to reveal, or to
-/// retire, destroy or reshare a key fully describes the operation, so it can run later. Other requests run while the
-/// client is connected, or not at all.
+/// Returns an action of the permit that cannot wait for approval, if there is one.
 fn unapprovable_action(policy: &Policy) -> Option<String> {
-    let actions = match policy.action_constraint() {
+    let named = match policy.action_constraint() {
         ActionConstraint::Any => Vec::new(),
         ActionConstraint::Eq(action) => vec![action],
         ActionConstraint::In(actions) => actions,
     };
-    let mut names = actions.iter().map(|action| action.id().unescaped().to_owned());
-    let is_approvable = |name: &str| name == "reveal" || key_lifecycle::ACTIONS.contains(&name);
-    names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && !is_approvable(name))
+    let mut names = named.iter().map(|action| action.id().unescaped().to_owned());
+    names.find(|name| match actions::find(name) {
+        Some(action) => action.timing == Timing::Immediate,
+        // Schema validation rejects a misspelt signing action, with a better message.
+        None => !name.starts_with("sign_"),
+    })
 }
 
 /// Strict validation. A warning is an error here: a rule that can never match does not do what its author meant.
 fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
     let result = Validator::new(schema.clone()).validate(set, ValidationMode::Strict);
     let mut invalid: BTreeSet<_> = result.validation_errors().map(|e| e.policy_id()).collect();
-    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_lifecycle::is_valid_for_other_actions(rule, schema)));
+    invalid.retain(|id| !set.policy(id).is_some_and(|rule| later_actions::is_valid_for_other_actions(rule, schema)));
     let errors = result.validation_errors().filter(|e| invalid.contains(e.policy_id()));
     let errors = errors.map(|e| (e.policy_id(), DetailedError::from(e)));
     let warnings = result.validation_warnings().map(|w| (w.policy_id(), DetailedError::from(w)));

@@ -73,7 +73,7 @@ impl Evaluator<'_> {
             ("primary".into(), text(&typed.primary_type)),
             ("fields".into(), RestrictedExpression::new_set(fields)),
         ];
-        self.evaluate("sign_typed_data", "typed", record)
+        self.evaluate("sign_typed_data", record)
     }
 
     fn allowance(&self, grant: Grant<'_>, allowance: &Allowance) -> Decision {
@@ -90,7 +90,6 @@ impl Evaluator<'_> {
         };
         self.evaluate(
             "sign_allowance",
-            "allowance",
             self.record(grant, allowance, (&resolved.asset.symbol, &resolved.item), amount, unlimited),
         )
     }
@@ -107,7 +106,7 @@ impl Evaluator<'_> {
         };
         let unlimited = allowance.cap == AllowanceCap::Unlimited;
         let record = self.record(grant, allowance, ("", ""), amount, unlimited);
-        match self.evaluate("sign_allowance", "allowance", record) {
+        match self.evaluate("sign_allowance", record) {
             Decision::Deny(Denial { forbidden_by, .. }) if forbidden_by.is_empty() => self.opaque(unknown),
             Decision::Permit { .. } | Decision::NeedsApproval(_) => self.opaque(unknown),
             forbidden => forbidden,

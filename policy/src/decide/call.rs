@@ -37,7 +37,7 @@ impl Evaluator<'_> {
             ("value".into(), value),
             ("fee".into(), fee),
         ];
-        let call_decision = self.evaluate(&call.action(), "tx", record);
+        let call_decision = self.evaluate(&call.action(), record);
         let sent = attached_value(call).map(|tx| self.transaction(&tx));
         pending::combine(std::iter::once(call_decision).chain(sent))
             .unwrap_or_else(|| deny_with_error("the transaction contains no call".into()))

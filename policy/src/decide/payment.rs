@@ -22,7 +22,7 @@ impl Evaluator<'_> {
         let mut decide = |record| {
             let class = Record::class(&record, self.bundle, payment);
             let evaluate = || match record.fields(self.bundle, payment, count) {
-                Ok(fields) => self.evaluate("sign_payment", "payment", fields),
+                Ok(fields) => self.evaluate("sign_payment", fields),
                 Err(too_large) => deny_with_error(too_large),
             };
             cache.entry(class).or_insert_with(evaluate).clone()

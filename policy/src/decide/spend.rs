@@ -4,7 +4,7 @@ use super::exact::ExactFields;
 use super::{Decision, Denial, Evaluator, deny_with_error, in_units, pending, unknown_asset};
 use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
-use tally_domain::{Network, Reason};
+use tally_domain::{ExactNetwork, Reason};
 
 /// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by [`FEE_SHARE`].
 /// This is the cost of a two-input transaction at 500 satoshis per virtual byte.
@@ -22,12 +22,12 @@ impl Evaluator<'_> {
     /// Refuses content for another network than the key's.
     pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denial>> {
         let (key, requested) = (self.key, facts.chain());
-        let key_chain = match (self.bundle.networks.get(key), Network::of_chain(requested)) {
+        let key_chain = match (self.bundle.networks.get(key), ExactNetwork::of_chain(requested)) {
             (Some(key_chain), _) => key_chain.chain.as_str(),
             (None, Some(network)) => network.main().chain(),
             (None, None) => return Ok(()),
         };
-        let name = |chain| Network::of_chain(chain).map_or(chain, |network| network.name());
+        let name = |chain| ExactNetwork::of_chain(chain).map_or(chain, |network| network.name());
         let requested_name = if requested.is_empty() { "no specific network" } else { name(requested) };
         let why =
             || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));

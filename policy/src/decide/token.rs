@@ -11,7 +11,7 @@ impl Evaluator<'_> {
             ("form".into(), text(facts.form)),
             ("rows".into(), RestrictedExpression::new_long(facts.rows.into())),
         ];
-        self.evaluate(facts.rule_action(), "token", record)
+        self.evaluate(facts.rule_action(), record)
     }
 
     pub(super) fn manage_domain(&self, facts: &DomainFacts<'_>) -> Decision {
@@ -21,6 +21,6 @@ impl Evaluator<'_> {
             ("mode".into(), text(facts.mode)),
             ("format".into(), text(facts.format)),
         ];
-        self.evaluate("manage_domain", "domain", record)
+        self.evaluate("manage_domain", record)
     }
 }

@@ -16,11 +16,11 @@ impl Evaluator<'_> {
             ("plaintext".into(), RestrictedExpression::new_bool(facts.plaintext)),
             ("version".into(), RestrictedExpression::new_long(facts.version.0.into())),
         ];
-        self.evaluate(facts.kind.as_str(), "wrap", record)
+        self.evaluate(facts.kind.as_str(), record)
     }
 
     pub(super) fn create_kek(&self) -> Decision {
-        self.evaluate("create_kek", "kek", kek_record("create", KekNumber::FIRST, 0))
+        self.evaluate("create_kek", kek_record("create", KekNumber::FIRST, 0))
     }
 
     /// For a rotation, rules see the number of the new version. The delay is rounded down to hours, so a rule that
@@ -28,7 +28,7 @@ impl Evaluator<'_> {
     pub(super) fn change_kek(&self, change: KekChange, version: KekNumber) -> Decision {
         let hours = change.delay_ms().unwrap_or(0) / MS_PER_HOUR;
         let hours = i64::try_from(hours).unwrap_or(i64::MAX);
-        self.evaluate("change_kek", "kek", kek_record(change.as_str(), version, hours))
+        self.evaluate("change_kek", kek_record(change.as_str(), version, hours))
     }
 }
 

@@ -6,13 +6,11 @@
 use super::name_use::SetName;
 use super::static_match::{Holds, rule_matches};
 use crate::bundle::Bundle;
+use crate::bundle::actions::{self, RuleAction};
 use crate::bundle::rules::{Effect, Rule};
 use std::collections::BTreeSet;
 use tally_domain::ClientId;
 use tally_domain::roster::RosterClient;
-
-/// The protective actions.
-const PROTECTIVE_ACTIONS: [&str; 2] = ["freeze", "veto_policy"];
 
 /// A client that may lose the right to freeze or veto.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +40,8 @@ impl<'a> ProtectiveRights<'a> {
             permits.any(|rule| rule_matches(rule, client, action) != Holds::Never)
                 && !forbids.any(|rule| rule_matches(rule, client, action) == Holds::Always)
         };
-        let pairs = old.roster().clients.iter().flat_map(|client| PROTECTIVE_ACTIONS.map(|action| (client, action)));
+        let protective = || actions::names(RuleAction::is_protective);
+        let pairs = old.roster().clients.iter().flat_map(|client| protective().map(move |action| (client, action)));
         let holders = pairs.filter(|(client, action)| is_allowed(client, action));
         Self(
             holders.map(|(before, action)| Holder { before, after: new.roster().client(&before.id), action }).collect(),

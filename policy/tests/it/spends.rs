@@ -3,7 +3,7 @@
 use crate::common::bundle::*;
 use crate::common::treasury::change;
 use tally_domain::facts::{AssetRef, DurableNonce, Facts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms};
-use tally_domain::{ClientId, DerivationPath, KeyName, Network, Reason};
+use tally_domain::{ClientId, DerivationPath, ExactNetwork, KeyName, Reason};
 use tally_policy::{
     Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id, summary,
 };
@@ -40,7 +40,7 @@ fn payout(asset: AssetRef, amount: u64, to: &str) -> Payout {
 
 fn btc(amount: u64, fee: u64) -> SpendFacts {
     SpendFacts {
-        network: Network::Bitcoin,
+        network: ExactNetwork::Bitcoin,
         payouts: vec![payout(AssetRef::Native, amount, PAPER)],
         retained: vec![SelfPayment {
             asset: AssetRef::Native,
@@ -57,7 +57,7 @@ fn btc(amount: u64, fee: u64) -> SpendFacts {
 fn usdc(to: &str, payee: Payee) -> SpendFacts {
     let payouts = vec![Payout { payee, decimals: Some(6), ..payout(AssetRef::Contract(MINT.into()), 1, to) }];
     let terms = SpendTerms::Solana { fee_payer: None, rent: 0, nonce: None };
-    SpendFacts { network: Network::Solana, payouts, retained: Vec::new(), terms, ..btc(0, 5_000) }
+    SpendFacts { network: ExactNetwork::Solana, payouts, retained: Vec::new(), terms, ..btc(0, 5_000) }
 }
 
 /// Returns the permitting rule, the denial's reason, or `waits` if approval is needed.
@@ -81,7 +81,7 @@ fn the_examples_cases_pass() {
 
 #[test]
 fn key_signs_only_for_its_configured_network_and_defaults_to_mainnet() {
-    let signet = SpendFacts { network: Network::BitcoinSignet, ..btc(1_000, 500) };
+    let signet = SpendFacts { network: ExactNetwork::BitcoinSignet, ..btc(1_000, 500) };
     let unbound = changed("networks.toml", "name = \"rehearsal\"", "name = \"unused\"");
     assert_eq!(verdict(&wallets(), "rehearsal", &signet), "rehearsals");
     assert_eq!(verdict(&wallets(), "rehearsal", &btc(1_000, 500)), "CHAIN_MISMATCH");

@@ -1,7 +1,7 @@
 //! Checks an intent before the policy is evaluated: its action, times and bundle version, and the purpose of its key.
 
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, ContentKind, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -38,7 +38,7 @@ pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal>
     if now.minus(CLOCK_TOLERANCE_MS) >= intent.expires_at {
         // Use a distinct error, because the client must not resubmit the same transaction in a new intent, as it would
         // after `EXPIRED`.
-        let is_stale = intent.kind == ContentKind::SolanaTransaction && tally_chains::solana::expires(&intent.content);
+        let is_stale = intent.wallet_format().is_some_and(|format| tally_chains::expires(format, &intent.content));
         return Err(if is_stale { Reason::BlockhashExpired } else { Reason::Expired }.into());
     }
     Ok(())

@@ -4,7 +4,7 @@ use super::sender;
 use crate::intent::check_purpose;
 use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
-use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletKind};
+use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat};
 
 /// The payload as a threshold key signs it.
 pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
@@ -32,14 +32,14 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         return Err(refusal(ChainError::HsmPath));
     }
     if let PayloadKind::Wallet(kind) = kind {
-        let other_scheme = || refusal(ChainError::WalletScheme { main: Wallet::main_network_of(kind) });
+        let other_scheme = || refusal(ChainError::WalletScheme { main: kind.spec().family.spec().main });
         return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
     }
     let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
     Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))
 }
 
-fn for_wallet(edition: Edition, kind: WalletKind, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {
+fn for_wallet(edition: Edition, kind: WalletFormat, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {
     let decoded = wallet.decode(edition, kind, &intent.chain, &intent.content).map_err(refusal)?;
     Ok(Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded })
 }

@@ -7,7 +7,7 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::key::TapTweak as _;
 use bitcoin::secp256k1::{PublicKey, Secp256k1, XOnlyPublicKey};
 use bitcoin::{Address, CompressedPublicKey, ScriptBuf, TapNodeHash, base58};
-use tally_domain::{DerivationPath, Digest, Network, Scheme};
+use tally_domain::{DerivationPath, Digest, ExactNetwork, Network, Scheme};
 
 /// The types of addresses that one key spends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl AddressType {
 ///
 /// # Errors
 /// [`ChainError::PublicKey`].
-pub fn address(public_key: &[u8], kind: AddressType, network: Network) -> Result<String, ChainError> {
+pub fn address(public_key: &[u8], kind: AddressType, network: impl Into<ExactNetwork>) -> Result<String, ChainError> {
     let key = PublicKey::from_slice(public_key).map_err(|_| ChainError::PublicKey)?;
     let address = Address::from_script(&kind.script(&key), super::params(network));
     address.map(|address| address.to_string()).map_err(|_| ChainError::PublicKey)

@@ -18,11 +18,11 @@ use bitcoin::{
     Amount, EcdsaSighashType, OutPoint, ScriptBuf, Sequence, TapSighashType, Transaction, TxIn, TxOut, Witness,
 };
 use tally_domain::facts::{AddressProof, Facts};
-use tally_domain::{Digest, Edition, Network};
+use tally_domain::{Digest, Edition, ExactNetwork};
 
 const TAG: &str = "BIP0322-signed-message";
 
-pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let kind = AddressType::default_for(wallet.scheme);
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let digest = digest(kind.script(&key), content).ok_or(ChainError::PublicKey)?;

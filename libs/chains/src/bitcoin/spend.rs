@@ -16,12 +16,12 @@ use bitcoin::consensus::serialize;
 use bitcoin::script::Instruction;
 use bitcoin::{Address, Script, TxOut};
 use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
-use tally_domain::{DerivationPath, Network, Scheme};
+use tally_domain::{DerivationPath, ExactNetwork, Scheme};
 
 /// An ECDSA signature with a low s in DER, at its longest, and the byte of its hash type.
 const ECDSA_BYTES: usize = 72;
 
-pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let psbt = Psbt::read(content)?;
     let coins = coin::read(&psbt)?;
     let mut keys = Keys::new(wallet).ok_or(ChainError::PublicKey)?;
@@ -67,7 +67,7 @@ fn facts(
     psbt: &Psbt<'_>,
     coins: &[Coin<'_>],
     mut change: ChangeDetector<'_, '_, '_>,
-    network: Network,
+    network: ExactNetwork,
 ) -> Result<Facts, BadPsbt> {
     let tx = &psbt.tx;
     let spent: u128 = coins.iter().map(|coin| u128::from(coin.output.value.to_sat())).sum();

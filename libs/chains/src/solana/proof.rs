@@ -5,7 +5,7 @@ use super::fault::BadSolana;
 use super::message::TRANSACTION_MAX_BYTES;
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, message};
 use tally_domain::facts::{AddressProof, Facts};
-use tally_domain::{Edition, Network};
+use tally_domain::{Edition, ExactNetwork};
 
 const SIGNING_DOMAIN: &[u8] = b"\xffsolana offchain";
 
@@ -15,7 +15,7 @@ const NO_APPLICATION: [u8; 32] = [0; 32];
 /// Signing domain, version, application, format, the number of signers, one signer, and the text's length.
 const PREAMBLE_BYTES: usize = 16 + 1 + 32 + 1 + 1 + 32 + 2;
 
-pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let proof = AddressProof { network, address: address(&key), message: message::facts(Edition::Two, content) };
     let jobs = ToSign::Message(framed(&key, content)?).into();

@@ -14,7 +14,7 @@ use tally_domain::facts::{
     SpendFacts, SpendTerms, TRANSFER,
 };
 use tally_domain::solana::SolanaTransaction;
-use tally_domain::{DerivationPath, Network};
+use tally_domain::{DerivationPath, ExactNetwork};
 
 /// The fee for each signature.
 const SIGNATURE_LAMPORTS: u128 = 5_000;
@@ -28,7 +28,7 @@ const BUILT_IN_UNITS: u32 = 3_000;
 const INSTRUCTION_UNITS: u32 = 200_000;
 const UNITS_MAX: u32 = 1_400_000;
 
-pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
     let message = Transaction::read(&content.transaction)?.message;
     let ours = signers(wallet, &content.signers, &message)?;
@@ -110,7 +110,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn facts(&self, network: Network) -> Result<SpendFacts, Undecoded> {
+    fn facts(&self, network: ExactNetwork) -> Result<SpendFacts, Undecoded> {
         let (fee, fee_rate) = self.fee()?;
         let fee_payer = self.message.signers.first().and_then(|payer| self.foreign(payer));
         let nonce = match self.calls.first() {

@@ -2,9 +2,12 @@
 //! real coins if they exist. The policy bundle therefore sets each key's network, and the caller's choice is never
 //! trusted on its own.
 
+use crate::base::chain::ExactNetwork;
 use std::fmt;
 
-/// A network whose transactions nodes read.
+/// A network as the SDK names it.
+///
+/// This list is closed, because programs match it exhaustively. A new network is an [`ExactNetwork`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Network {
     /// Bitcoin's main network.
@@ -42,27 +45,14 @@ impl Network {
     pub const NAMES: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
                              solana-devnet or solana-testnet";
 
-    fn name_and_chain(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Bitcoin => ("bitcoin", "bip122:000000000019d6689c085ae165831e93"),
-            Self::BitcoinTestnet => ("bitcoin-testnet", "bip122:000000000933ea01ad0ee984209779ba"),
-            Self::BitcoinTestnet4 => ("bitcoin-testnet4", "bip122:00000000da84f2bafbbc53dee25a72ae"),
-            Self::BitcoinSignet => ("bitcoin-signet", "bip122:00000008819873e925422c1ff0f99f7c"),
-            Self::BitcoinRegtest => ("bitcoin-regtest", "bip122:0f9188f13cb7b2c71f2a335e3a4fc328"),
-            Self::Solana => ("solana", "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"),
-            Self::SolanaDevnet => ("solana-devnet", "solana:EtWTRABZaYq6iMfeYKouRu166VU2xqa1"),
-            Self::SolanaTestnet => ("solana-testnet", "solana:4uhcVJyU9pJkvQyS88uRDiswHXSCkY3z"),
-        }
-    }
-
     /// The name in commands and approval text.
     pub fn name(self) -> &'static str {
-        self.name_and_chain().0
+        ExactNetwork::from(self).name()
     }
 
     /// The CAIP-2 chain in intents, rules and assets: the first 32 characters of the genesis block's hash.
     pub fn chain(self) -> &'static str {
-        self.name_and_chain().1
+        ExactNetwork::from(self).chain()
     }
 
     /// The network of a CAIP-2 chain.
@@ -85,7 +75,22 @@ impl Network {
 
     /// Decimals of its coin: satoshis, or lamports.
     pub fn decimals(self) -> u8 {
-        if self.main() == Self::Bitcoin { 8 } else { 9 }
+        ExactNetwork::from(self).decimals()
+    }
+}
+
+impl From<Network> for ExactNetwork {
+    fn from(network: Network) -> Self {
+        match network {
+            Network::Bitcoin => Self::Bitcoin,
+            Network::BitcoinTestnet => Self::BitcoinTestnet,
+            Network::BitcoinTestnet4 => Self::BitcoinTestnet4,
+            Network::BitcoinSignet => Self::BitcoinSignet,
+            Network::BitcoinRegtest => Self::BitcoinRegtest,
+            Network::Solana => Self::Solana,
+            Network::SolanaDevnet => Self::SolanaDevnet,
+            Network::SolanaTestnet => Self::SolanaTestnet,
+        }
     }
 }
 

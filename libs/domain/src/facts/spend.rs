@@ -2,7 +2,7 @@
 //! asset's smallest unit, which both chains count in 64 bits.
 
 use super::{AssetRef, MessageFacts};
-use crate::base::network::Network;
+use crate::base::chain::ExactNetwork;
 use crate::base::path::DerivationPath;
 
 /// Method of a payment.
@@ -18,7 +18,7 @@ pub const CREATE_NONCE_ACCOUNT: &str = "create-nonce-account";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpendFacts {
     /// The network that the intent names. The policy checks it against the key's network.
-    pub network: Network,
+    pub network: ExactNetwork,
     /// Payments to others, in transaction order.
     pub payouts: Vec<Payout>,
     /// Payments to the key's own addresses.
@@ -145,7 +145,7 @@ impl SpendFacts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressProof {
     /// The network that the intent names.
-    pub network: Network,
+    pub network: ExactNetwork,
     /// The address.
     pub address: String,
     /// The message.

@@ -1,21 +1,16 @@
 //! Finds limits against which no request can ever count. Such a limit bounds nothing, which its author cannot mean.
 
 use super::{Definitions, Scope};
+use crate::bundle::actions::{self, Class};
 use crate::bundle::{ListEntry, any_address};
 use tally_domain::Currency;
-
-/// Actions that use a key and move nothing.
-const NON_VALUE_ACTIONS: [&str; 5] = ["sign_message", "generate_data_key", "wrap", "unwrap", "rewrap"];
-
-/// Actions on cards.
-const CARD_ACTIONS: [&str; 3] = ["tokenize", "reveal", "search_token"];
 
 /// Why no request ever counts against a limit with this scope; `None` if one can.
 pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) -> Option<&'static str> {
     let action = scope.action.as_deref();
-    let is_card_action = action.is_some_and(|action| CARD_ACTIONS.contains(&action));
-    let moves_no_value =
-        scope.domain.is_some() || is_card_action || action.is_some_and(|action| NON_VALUE_ACTIONS.contains(&action));
+    let class = action.and_then(actions::built_in).map(|action| action.class);
+    let is_card_action = class == Some(Class::UsesCards);
+    let moves_no_value = scope.domain.is_some() || is_card_action || class == Some(Class::UsesKey);
     let filters_on_value = scope.asset.is_some() || scope.to.is_some() || scope.list.is_some();
     if is_card_action && scope.key.is_some() {
         return Some("card actions use a token domain, not a key; set `domain` instead");

@@ -9,7 +9,7 @@ use crate::bundle::vocabulary::{
 use crate::bundle::{Kind, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
+use tally_domain::{Backing, Currency, Edition, ExactNetwork, HsmScheme, Purpose, Scheme};
 
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
@@ -89,7 +89,7 @@ impl Definitions<'_> {
                 require_known(self.assets.has_symbol(text), "asset", "assets are defined in assets.toml", Edition::One)
             }
             Form::DecodedChain => {
-                let by_name = Network::parse(text).map(|network| network.chain().to_owned());
+                let by_name = ExactNetwork::parse(text).map(|network| network.chain().to_owned());
                 let known = "decoded chains are defined in assets.toml";
                 let unknown = require_known(self.assets.has_chain(text), "chain", known, Edition::One)?;
                 let non_canonical = by_name.filter(|chain| chain != text).map(|written| Problem::NonCanonical {
@@ -137,7 +137,7 @@ impl Definitions<'_> {
             }
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
-                let by_network = Network::parse(text).map(|network| network.chain().to_owned());
+                let by_network = ExactNetwork::parse(text).map(|network| network.chain().to_owned());
                 check_canonical(text, "chain", by_network.or_else(|| canonical::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
                     (!known).then(|| unlikely("assets.toml does not name this chain"))

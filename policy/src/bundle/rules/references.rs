@@ -3,7 +3,7 @@
 
 use super::contradictions::contradictions;
 use crate::bundle::{
-    ACCOUNT_FORM, Assets, Contracts, Groups, KeyNames, Lists, NAME_FORM, RiskProviders, Warnings, address_in,
+    ACCOUNT_FORM, Assets, Contracts, Groups, KeyNames, Lists, NAME_FORM, RiskProviders, Warnings, actions, address_in,
     address_problem, has_bad_checksum, iban, valid_name,
 };
 use crate::error::Problem;
@@ -93,7 +93,7 @@ impl Definitions<'_> {
             "Account" => return account(id),
             // Nodes of the first release cannot load such a rule. Requiring edition 2 stops the bundle from locking
             // them out.
-            "Action" if super::key_lifecycle::ACTIONS.contains(&id) && self.warnings.edition() < Edition::Two => {
+            "Action" if actions::built_in(id).is_some_and(|action| self.warnings.edition() < action.since) => {
                 let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares" };
                 return Some(Finding::new(id, problem, Edition::One));
             }

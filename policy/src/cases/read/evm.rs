@@ -6,7 +6,7 @@ use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts,
     UndecodedCall,
 };
-use tally_domain::{Edition, Network};
+use tally_domain::{Edition, ExactNetwork};
 use toml::Spanned;
 use toml::value::Datetime;
 
@@ -110,7 +110,7 @@ impl Reader<'_> {
 
     pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
         let chain = row.chain.get_ref();
-        if Network::parse(chain).is_some() && self.bundle.edition() >= Edition::Two {
+        if ExactNetwork::parse(chain).is_some() && self.bundle.edition() >= Edition::Two {
             let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin or Solana uses `spend`");
             return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));
         }

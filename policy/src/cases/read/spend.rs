@@ -3,7 +3,7 @@
 use super::Reader;
 use crate::error::{BundleError, Problem};
 use tally_domain::facts::{AssetRef, DurableNonce, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
-use tally_domain::{DerivationPath, Network};
+use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, Network};
 use toml::Spanned;
 
 /// A transaction. Amounts are in whole units.
@@ -35,7 +35,7 @@ struct PayToml {
 
 impl Reader<'_> {
     pub(super) fn spend(&self, row: &SpendToml) -> Result<SpendFacts, BundleError> {
-        let network = self.source.value(&row.network, "network", Network::NAMES, Network::parse)?;
+        let network = self.source.value(&row.network, "network", Network::NAMES, ExactNetwork::parse)?;
         let units = |given: &Spanned<String>, decimals| {
             let too_large =
                 Problem::Value { what: "amount", given: given.get_ref().clone(), want: "it must fit in 64 bits" };
@@ -49,11 +49,14 @@ impl Reader<'_> {
         let change = row.change.as_ref().map(|change| units(change, network.decimals())).transpose()?;
         let change_output =
             change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
-        let terms = if network.main() == Network::Bitcoin {
-            SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
-        } else {
-            let nonce = row.durable.then(|| DurableNonce { account: String::new(), authority: None });
-            SpendTerms::Solana { fee_payer: None, rent: 0, nonce }
+        let terms = match network.family() {
+            ChainFamily::Bitcoin => {
+                SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
+            }
+            ChainFamily::Solana => {
+                let nonce = row.durable.then(|| DurableNonce { account: String::new(), authority: None });
+                SpendTerms::Solana { fee_payer: None, rent: 0, nonce }
+            }
         };
         Ok(SpendFacts {
             network,

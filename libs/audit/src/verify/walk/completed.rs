@@ -53,7 +53,7 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
         signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
         // Which children sign follows from the transaction, which only nodes decode. The votes are for these very
         // digests.
-        signatures if matches!(intent.kind, ContentKind::Psbt | ContentKind::SolanaTransaction) => {
+        signatures if intent.wallet_format().is_some_and(|format| !format.is_message()) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }
         [only] => (only.path != intent.path).then_some("path"),

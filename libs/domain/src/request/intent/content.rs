@@ -4,6 +4,7 @@
 //! parameters. The kind of the parameters follows from the action.
 
 use super::{Action, ContentKind, Intent};
+use crate::base::chain::WalletFormat;
 use crate::base::scheme::Purpose;
 use crate::request::reason::Refusal;
 
@@ -25,10 +26,12 @@ pub enum PayloadKind {
     /// [`ContentKind::RawDigests`].
     RawDigests,
     /// Content that can only be read together with the key's own addresses.
-    Wallet(WalletKind),
+    Wallet(WalletFormat),
 }
 
-/// Bitcoin or Solana content.
+/// Bitcoin or Solana content, as the SDK names it.
+///
+/// This list is closed, because programs match it exhaustively. A new kind is a [`WalletFormat`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WalletKind {
     /// [`ContentKind::Psbt`].
@@ -44,12 +47,7 @@ pub enum WalletKind {
 impl WalletKind {
     /// The name that identifies the kind of signed payload in a result.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Psbt => "psbt",
-            Self::BitcoinMessage => "bitcoin-message",
-            Self::SolanaTransaction => "solana-transaction",
-            Self::SolanaMessage => "solana-message",
-        }
+        WalletFormat::from(self).spec().name
     }
 
     /// Parses that name.
@@ -60,15 +58,38 @@ impl WalletKind {
 
     /// Whether this is a message rather than a transaction.
     pub fn is_message(self) -> bool {
-        matches!(self, Self::BitcoinMessage | Self::SolanaMessage)
+        WalletFormat::from(self).is_message()
+    }
+}
+
+impl From<WalletKind> for WalletFormat {
+    fn from(kind: WalletKind) -> Self {
+        match kind {
+            WalletKind::Psbt => Self::Psbt,
+            WalletKind::BitcoinMessage => Self::BitcoinMessage,
+            WalletKind::SolanaTransaction => Self::SolanaTransaction,
+            WalletKind::SolanaMessage => Self::SolanaMessage,
+        }
     }
 }
 
 impl PayloadKind {
+    /// Whether the payload is a message, which approvers read as the client wrote it.
+    pub fn is_message(self) -> bool {
+        match self {
+            Self::Message | Self::PersonalMessage => true,
+            Self::Wallet(format) => format.is_message(),
+            Self::EvmTransaction | Self::TypedData | Self::Iso20022 | Self::RawDigest | Self::RawDigests => false,
+        }
+    }
+
     /// Whether this kind of payload may be detached from its intent. The other decoders are designed for at most 64
     /// KiB.
     pub fn may_be_detached(self) -> bool {
-        matches!(self, Self::Iso20022 | Self::Wallet(WalletKind::Psbt))
+        match self {
+            Self::Wallet(format) => format.spec().may_be_detached,
+            other => other == Self::Iso20022,
+        }
     }
 
     /// The purpose that a key must have to sign such a payload.
@@ -97,45 +118,21 @@ impl ContentKind {
             Self::PersonalMessage => PayloadKind::PersonalMessage,
             Self::RawDigest => PayloadKind::RawDigest,
             Self::RawDigests => PayloadKind::RawDigests,
-            Self::Psbt => PayloadKind::Wallet(WalletKind::Psbt),
-            Self::BitcoinMessage => PayloadKind::Wallet(WalletKind::BitcoinMessage),
-            Self::SolanaTransaction => PayloadKind::Wallet(WalletKind::SolanaTransaction),
-            Self::SolanaMessage => PayloadKind::Wallet(WalletKind::SolanaMessage),
+            Self::Psbt => PayloadKind::Wallet(WalletFormat::Psbt),
+            Self::BitcoinMessage => PayloadKind::Wallet(WalletFormat::BitcoinMessage),
+            Self::SolanaTransaction => PayloadKind::Wallet(WalletFormat::SolanaTransaction),
+            Self::SolanaMessage => PayloadKind::Wallet(WalletFormat::SolanaMessage),
             _ => return None,
         })
     }
 }
 
-impl Action {
-    /// Returns the content kind of this action's parameters, or `None` for signing, whose content is a payload.
-    pub fn order_kind(self) -> Option<ContentKind> {
-        Some(match self {
-            Self::Sign => return None,
-            Self::CreateKey => ContentKind::KeySpec,
-            Self::CreateHsmKey => ContentKind::HsmKeySpec,
-            Self::GenerateDataKey | Self::Wrap | Self::Unwrap | Self::Rewrap => ContentKind::WrapSpec,
-            Self::CreateKek | Self::ChangeKek => ContentKind::KekSpec,
-            Self::Freeze => ContentKind::FreezeSpec,
-            Self::Unfreeze => ContentKind::UnfreezeSpec,
-            Self::RetireKey | Self::DestroyKey => ContentKind::KeyEnd,
-            Self::RefreshKey | Self::RepairKey | Self::ReshareKey => ContentKind::ShareOrder,
-            Self::VetoPolicy => ContentKind::VetoSpec,
-            Self::CreateDomain => ContentKind::DomainSpec,
-            Self::ChangeDomain => ContentKind::DomainChange,
-            Self::Tokenize
-            | Self::Reveal
-            | Self::SearchToken
-            | Self::ShowToken
-            | Self::DeleteToken
-            | Self::SuspendToken
-            | Self::ResumeToken
-            | Self::TokenizeMany
-            | Self::RevealMany => ContentKind::TokenCall,
-        })
-    }
-}
-
 impl Intent {
+    /// The format of the content, if it can only be decoded together with the key's own addresses.
+    pub fn wallet_format(&self) -> Option<WalletFormat> {
+        if let Some(PayloadKind::Wallet(format)) = self.kind.payload() { Some(format) } else { None }
+    }
+
     /// The kind of the payload that this intent asks to sign.
     ///
     /// # Errors

@@ -13,8 +13,8 @@ pub enum Action {
     CreateKey,
     /// Create the key in a node's HSM; the content is a [`crate::keys::hsm_key::HsmKeySpec`].
     CreateHsmKey,
-    /// Generate a data key and wrap it with the KEK; the content is a [`crate::keys::wrap::WrapSpec`], here and in the next
-    /// three.
+    /// Generate a data key and wrap it with the KEK; the content is a [`crate::keys::wrap::WrapSpec`], here and in the
+    /// next three.
     GenerateDataKey,
     /// Wrap with the KEK the plaintext that travels beside the intent.
     Wrap,
@@ -34,8 +34,8 @@ pub enum Action {
     RetireKey,
     /// Destroy the secret of a retired key.
     DestroyKey,
-    /// Give the key's holders new shares; the content is a [`crate::keys::key::change::ShareChangeParams`], here and in the next
-    /// two.
+    /// Give the key's holders new shares; the content is a [`crate::keys::key::change::ShareChangeParams`], here and in
+    /// the next two.
     RefreshKey,
     /// Give the key's holders new shares, also those that have lost theirs.
     RepairKey,
@@ -78,40 +78,6 @@ impl Action {
         Self::RepairKey,
         Self::ReshareKey,
     ];
-
-    /// The name in answers, logs and commands.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Sign => "sign",
-            Self::CreateKey => "create_key",
-            Self::CreateHsmKey => "create_hsm_key",
-            Self::GenerateDataKey => "generate_data_key",
-            Self::Wrap => "wrap",
-            Self::Unwrap => "unwrap",
-            Self::Rewrap => "rewrap",
-            Self::CreateKek => "create_kek",
-            Self::ChangeKek => "change_kek",
-            Self::Freeze => "freeze",
-            Self::Unfreeze => "unfreeze",
-            Self::RetireKey => "retire_key",
-            Self::DestroyKey => "destroy_key",
-            Self::RefreshKey => "refresh_key",
-            Self::RepairKey => "repair_key",
-            Self::ReshareKey => "reshare_key",
-            Self::VetoPolicy => "veto_policy",
-            Self::CreateDomain => "create_domain",
-            Self::ChangeDomain => "change_domain",
-            Self::Tokenize => "tokenize",
-            Self::Reveal => "reveal",
-            Self::SearchToken => "search_token",
-            Self::ShowToken => "show_token",
-            Self::DeleteToken => "delete_token",
-            Self::SuspendToken => "suspend_token",
-            Self::ResumeToken => "resume_token",
-            Self::TokenizeMany => "tokenize_many",
-            Self::RevealMany => "reveal_many",
-        }
-    }
 }
 
 /// Type of an intent's content. It decides how every node decodes the content.
@@ -187,36 +153,55 @@ macro_rules! numbers {
         }
     };
 }
-numbers!(Action {
-    Sign = 1,
-    CreateKey = 2,
-    CreateHsmKey = 3,
-    GenerateDataKey = 4,
-    Wrap = 5,
-    Unwrap = 6,
-    Rewrap = 7,
-    CreateKek = 8,
-    ChangeKek = 9,
-    Freeze = 20,
-    Unfreeze = 21,
-    RetireKey = 22,
-    DestroyKey = 23,
-    RefreshKey = 24,
-    RepairKey = 25,
-    ReshareKey = 26,
-    VetoPolicy = 30,
-    CreateDomain = 40,
-    ChangeDomain = 41,
-    Tokenize = 42,
-    Reveal = 43,
-    SearchToken = 44,
-    ShowToken = 45,
-    DeleteToken = 46,
-    TokenizeMany = 47,
-    RevealMany = 48,
-    SuspendToken = 49,
-    ResumeToken = 50,
-});
+
+/// Describes each action: its number on the wire, its name, and the content kind of its parameters.
+macro_rules! actions {
+    ($($action:ident = $number:literal, $name:literal, $params:expr;)+) => {
+        numbers!(Action { $($action = $number),+ });
+
+        impl Action {
+            /// The name in responses, logs and commands.
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$action => $name),+ }
+            }
+
+            /// Returns the content kind of this action's parameters, or `None` for signing, whose content is a payload.
+            pub fn order_kind(self) -> Option<ContentKind> {
+                match self { $(Self::$action => $params),+ }
+            }
+        }
+    };
+}
+actions! {
+    Sign = 1, "sign", None;
+    CreateKey = 2, "create_key", Some(ContentKind::KeySpec);
+    CreateHsmKey = 3, "create_hsm_key", Some(ContentKind::HsmKeySpec);
+    GenerateDataKey = 4, "generate_data_key", Some(ContentKind::WrapSpec);
+    Wrap = 5, "wrap", Some(ContentKind::WrapSpec);
+    Unwrap = 6, "unwrap", Some(ContentKind::WrapSpec);
+    Rewrap = 7, "rewrap", Some(ContentKind::WrapSpec);
+    CreateKek = 8, "create_kek", Some(ContentKind::KekSpec);
+    ChangeKek = 9, "change_kek", Some(ContentKind::KekSpec);
+    Freeze = 20, "freeze", Some(ContentKind::FreezeSpec);
+    Unfreeze = 21, "unfreeze", Some(ContentKind::UnfreezeSpec);
+    RetireKey = 22, "retire_key", Some(ContentKind::KeyEnd);
+    DestroyKey = 23, "destroy_key", Some(ContentKind::KeyEnd);
+    RefreshKey = 24, "refresh_key", Some(ContentKind::ShareOrder);
+    RepairKey = 25, "repair_key", Some(ContentKind::ShareOrder);
+    ReshareKey = 26, "reshare_key", Some(ContentKind::ShareOrder);
+    VetoPolicy = 30, "veto_policy", Some(ContentKind::VetoSpec);
+    CreateDomain = 40, "create_domain", Some(ContentKind::DomainSpec);
+    ChangeDomain = 41, "change_domain", Some(ContentKind::DomainChange);
+    Tokenize = 42, "tokenize", Some(ContentKind::TokenCall);
+    Reveal = 43, "reveal", Some(ContentKind::TokenCall);
+    SearchToken = 44, "search_token", Some(ContentKind::TokenCall);
+    ShowToken = 45, "show_token", Some(ContentKind::TokenCall);
+    DeleteToken = 46, "delete_token", Some(ContentKind::TokenCall);
+    TokenizeMany = 47, "tokenize_many", Some(ContentKind::TokenCall);
+    RevealMany = 48, "reveal_many", Some(ContentKind::TokenCall);
+    SuspendToken = 49, "suspend_token", Some(ContentKind::TokenCall);
+    ResumeToken = 50, "resume_token", Some(ContentKind::TokenCall);
+}
 numbers!(ContentKind {
     EvmTransaction = 1,
     Message = 2,

@@ -1,0 +1,35 @@
+//! The operations that each chain family implements.
+
+use crate::{Assembled, ChainError, Decoded, ProducedSignature, Wallet, WalletAddress, bitcoin, solana};
+use tally_domain::{ChainFamily, ExactNetwork, Scheme};
+
+/// The codecs of a [`ChainFamily`]. No method has a default, so a new family must decide each one.
+pub(crate) trait Chain {
+    /// Decodes a transaction. The caller has checked the key's scheme and the network, and that there is content.
+    fn decode_transaction(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8])
+    -> Result<Decoded, ChainError>;
+
+    /// Decodes a message that proves control of an address. The content may be empty.
+    fn decode_message(&self, wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError>;
+
+    /// Inserts signatures into a transaction.
+    fn assemble_transaction(&self, content: &[u8], produced: &[ProducedSignature<'_>])
+    -> Result<Assembled, ChainError>;
+
+    /// Encodes a message's signature as the chain's verifiers expect it.
+    fn assemble_message(&self, content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError>;
+
+    /// Returns every address of a public key, or `None` if the key is invalid.
+    fn addresses(&self, scheme: Scheme, network: ExactNetwork, public_key: &[u8]) -> Option<Vec<WalletAddress>>;
+
+    /// Whether the chain accepts the transaction only for a short time, so that a client cannot resubmit it later.
+    fn expires(&self, transaction: &[u8]) -> bool;
+}
+
+/// Returns the implementation for a family.
+pub(crate) fn chain_for(family: ChainFamily) -> &'static dyn Chain {
+    match family {
+        ChainFamily::Bitcoin => &bitcoin::Bitcoin,
+        ChainFamily::Solana => &solana::Solana,
+    }
+}

@@ -1,0 +1,152 @@
+//! The actions that rules can name. Each action of `schema.cedarschema` has one row here, and a request for an action
+//! without a row is denied.
+
+use super::{CALLS, is_call};
+use tally_domain::Edition;
+
+/// The properties of an action.
+pub(crate) struct RuleAction {
+    /// The name in rules and limits.
+    pub(crate) name: &'static str,
+    /// The record of the request context that holds the action's facts.
+    pub(crate) record: &'static str,
+    pub(crate) class: Class,
+    pub(crate) timing: Timing,
+    /// The first bundle edition whose rules may name the action.
+    pub(crate) since: Edition,
+}
+
+/// The effect of an action, which determines its resource type and the limits that can apply to it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// Signs content that can move value.
+    MovesValue,
+    /// Uses a key, and moves no value.
+    UsesKey,
+    /// Creates or changes a key.
+    ManagesKey,
+    /// Discloses something about card numbers.
+    UsesCards,
+    /// Administers a token domain or its card tokens.
+    ManagesCards,
+    /// Blocks operations, possibly for every tenant. A bundle that takes this right from a client is time-locked.
+    ProtectsCluster,
+    /// Makes any other change that can affect every tenant.
+    ManagesCluster,
+}
+
+/// Whether a rule for the action may have `@approvals`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Timing {
+    /// The intent fully describes the operation, so it can run later.
+    MayAwaitApproval,
+    /// The operation runs while the client is connected, or not at all.
+    Immediate,
+}
+
+const ACTIONS: &[RuleAction] = &[
+    row("sign", "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row(CALLS, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("sign_allowance", "allowance", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("sign_typed_data", "typed", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("sign_payment", "payment", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("sign_message", "message", Class::UsesKey, Timing::MayAwaitApproval, Edition::One),
+    row("sign_opaque", "opaque", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("sign_raw", "raw", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
+    row("create_key", "spec", Class::ManagesKey, Timing::Immediate, Edition::One),
+    row("retire_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("destroy_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("refresh_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("repair_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("reshare_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("generate_data_key", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
+    row("wrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
+    row("unwrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
+    row("rewrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
+    row("create_kek", "kek", Class::ManagesKey, Timing::Immediate, Edition::One),
+    row("change_kek", "kek", Class::ManagesKey, Timing::Immediate, Edition::One),
+    row("tokenize", "token", Class::UsesCards, Timing::Immediate, Edition::One),
+    row("reveal", "token", Class::UsesCards, Timing::MayAwaitApproval, Edition::One),
+    row("search_token", "token", Class::UsesCards, Timing::Immediate, Edition::One),
+    row("show_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
+    row("suspend_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
+    row("resume_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
+    row("delete_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
+    row("manage_domain", "domain", Class::ManagesCards, Timing::Immediate, Edition::One),
+    row("freeze", "freeze", Class::ProtectsCluster, Timing::Immediate, Edition::One),
+    row("unfreeze", "freeze", Class::ManagesCluster, Timing::Immediate, Edition::One),
+    row("veto_policy", "bundle", Class::ProtectsCluster, Timing::Immediate, Edition::One),
+];
+
+const fn row(name: &'static str, record: &'static str, class: Class, timing: Timing, since: Edition) -> RuleAction {
+    RuleAction { name, record, class, timing, since }
+}
+
+/// Looks up a built-in action.
+pub(crate) fn built_in(name: &str) -> Option<&'static RuleAction> {
+    ACTIONS.iter().find(|action| action.name == name)
+}
+
+/// Looks up any action of a bundle. A contract's function has the properties of its parent action, [`CALLS`].
+pub(crate) fn find(name: &str) -> Option<&'static RuleAction> {
+    built_in(if is_call(name) { CALLS } else { name })
+}
+
+/// The names of the built-in actions that satisfy a predicate.
+pub(crate) fn names(predicate: fn(&RuleAction) -> bool) -> impl Iterator<Item = &'static str> {
+    ACTIONS.iter().filter(move |action| predicate(action)).map(|action| action.name)
+}
+
+impl RuleAction {
+    pub(crate) fn uses_key(&self) -> bool {
+        matches!(self.class, Class::MovesValue | Class::UsesKey)
+    }
+
+    /// Whether limits can apply. Only rules govern the other actions.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.uses_key() || self.class == Class::UsesCards
+    }
+
+    /// Whether the resource is a token domain rather than a key.
+    pub(crate) fn is_on_domain(&self) -> bool {
+        matches!(self.class, Class::UsesCards | Class::ManagesCards)
+    }
+
+    pub(crate) fn is_protective(&self) -> bool {
+        self.class == Class::ProtectsCluster
+    }
+
+    pub(crate) fn is_cluster_wide(&self) -> bool {
+        matches!(self.class, Class::ProtectsCluster | Class::ManagesCluster)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bundle::vocabulary::SCHEMA;
+    use tally_domain::Action;
+
+    #[test]
+    fn the_table_agrees_with_the_schema() {
+        let mut declared = 0;
+        for declaration in SCHEMA.split("\naction ").skip(1) {
+            let (head, body) = declaration.split_once(['{', ';']).unwrap();
+            for name in head.split('"').skip(1).step_by(2) {
+                let action = built_in(name).unwrap_or_else(|| panic!("{name} has no row"));
+                assert_eq!(action.is_on_domain(), body.contains("resource: Domain"), "{name}");
+                assert!(name == CALLS || body.contains(&format!(" {}: ", action.record)), "{name}");
+                declared += 1;
+            }
+        }
+        assert_eq!(declared, ACTIONS.len());
+    }
+
+    #[test]
+    fn an_action_is_cancellable_exactly_if_it_may_await_approval() {
+        for action in (0..256).filter_map(Action::from_number) {
+            let may_wait = built_in(action.as_str()).is_some_and(|row| row.timing == Timing::MayAwaitApproval);
+            assert_eq!(may_wait, Action::CANCELLABLE.contains(&action), "{action:?}");
+        }
+    }
+}
