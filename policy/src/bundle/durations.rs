@@ -2,6 +2,7 @@
 
 use super::parse::Source;
 use crate::error::{BundleError, Problem};
+use tally_domain::time::parse_duration_ms;
 use toml::Spanned;
 
 const MINUTE_MS: u64 = 60 * 1_000;
@@ -34,17 +35,9 @@ pub fn format_duration(ms: u64) -> String {
     exact.map_or_else(|| format!("{ms} ms"), |(name, unit)| format!("{}{name}", ms / unit))
 }
 
-/// One spelling for each number: no sign, no leading zero, no fraction.
+/// Bundles allow no seconds, and no leading zero, so that each number has one spelling.
 fn milliseconds(text: &str) -> Option<u64> {
-    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let unit = match unit {
-        "m" => MINUTE_MS,
-        "h" => HOUR_MS,
-        "d" => DAY_MS,
-        _ => return None,
-    };
-    let plain = digits.bytes().all(|b| b.is_ascii_digit()) && !digits.starts_with('0');
-    digits.parse::<u64>().ok().filter(|_| plain)?.checked_mul(unit)
+    parse_duration_ms(text).filter(|_| !text.starts_with('0') && !text.ends_with('s'))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::fields::{no_attributes, unsupported_attribute};
 use super::xml::{Element, SPACE};
 use tally_domain::account::{BadIban, HiddenChar};
 use tally_domain::{Account, Currency, Edition};
+use time::Month;
 
 /// Maximum digits in an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
 const DIGITS_MAX: usize = 18;
@@ -209,14 +210,8 @@ fn is_date(text: &str) -> bool {
     let (Some(year), Some(month), Some(day)) = (number(year, 4), number(month, 2), number(day, 2)) else {
         return false;
     };
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days = match month {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
-        4 | 6 | 9 | 11 => 30,
-        2 => 28 + u32::from(leap),
-        _ => 0,
-    };
-    (1..=days).contains(&day)
+    let (Ok(year), Ok(month)) = (i32::try_from(year), u8::try_from(month)) else { return false };
+    Month::try_from(month).is_ok_and(|month| (1..=u32::from(month.length(year))).contains(&day))
 }
 
 /// `YYYY-MM-DDThh:mm:ss`, with or without a fraction of a second and `Z` or `+hh:mm`.

@@ -1,5 +1,7 @@
 //! Wall-clock time. Callers pass it in; nothing here reads a clock.
 
+use time::{Date, Month};
+
 /// Milliseconds since 1970-01-01T00:00:00Z.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMillis(pub u64);
@@ -8,6 +10,13 @@ const SECOND_MS: u64 = 1_000;
 const MINUTE_MS: u64 = 60 * SECOND_MS;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// The Julian day number of 1970-01-01.
+const UNIX_EPOCH_DAY: i32 = 2_440_588;
+
+/// The Gregorian calendar repeats every 400 years.
+const CYCLE_YEARS: u64 = 400;
+const CYCLE_DAYS: u64 = 146_097;
 
 /// How far two honest clocks may be apart (δ, S-2.2 step 5). NTP keeps hosts within a few milliseconds.
 pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
@@ -22,9 +31,11 @@ pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 impl UnixMillis {
     /// The beginning of a day in UTC, if the calendar has that day and it is in the years 1970 to 9999.
     pub fn of_day(year: u64, month: u64, day: u64) -> Option<Self> {
-        let in_range = year <= 9_999 && month <= 12 && day <= 31;
-        let days = in_range.then(|| days_since_1970(year, month, day)).flatten();
-        days.filter(|days| civil(*days) == (year, month, day)).map(|days| Self(days * DAY_MS))
+        let year = i32::try_from(year).ok().filter(|year| *year <= 9_999)?;
+        let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+        let date = Date::from_calendar_date(year, month, u8::try_from(day).ok()?).ok()?;
+        let days = u64::try_from(date.to_julian_day() - UNIX_EPOCH_DAY).ok()?;
+        Some(Self(days * DAY_MS))
     }
 
     /// Parses a date (`2026-12-01`) or an RFC 3339 timestamp in UTC (`2026-12-01T08:00:00Z`) with up to nine fractional
@@ -66,39 +77,22 @@ impl UnixMillis {
     }
 }
 
-/// Days of the Gregorian calendar; years begin in March here, so that the leap day is the last (Hinnant,
-/// "chrono-Compatible Low-Level Date Algorithms").
-fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
-    let year = if month <= 2 { year.checked_sub(1)? } else { year };
-    let from_march = (month + 9) % 12;
-    let (era, of_era) = (year / 400, year % 400);
-    let of_year = (153 * from_march + 2) / 5 + day.checked_sub(1)?;
-    let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    days.checked_sub(719_468)
-}
-
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.
 impl std::fmt::Display for UnixMillis {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (days, ms) = (self.0 / DAY_MS, self.0 % DAY_MS);
-        let (year, month, day) = civil(days);
+        let (year, month, day) = calendar_date(days).ok_or(std::fmt::Error)?;
         let (hour, minute, second) = (ms / HOUR_MS, ms / MINUTE_MS % 60, ms / SECOND_MS % 60);
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % SECOND_MS)
     }
 }
 
-/// Year, month and day of a day since 1970-01-01, in the Gregorian calendar. Years begin in March here, so that the
-/// leap day is the last; a cycle of 400 years has 146,097 days (Hinnant, "chrono-Compatible Low-Level Date
-/// Algorithms").
-fn civil(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    (era * 400 + year + u64::from(month <= 2), month, day)
+/// Returns the year, month and day that is `days` after 1970-01-01. [`Date`] ends with the year 9999, so whole cycles
+/// are counted separately. The remainder is always in range.
+fn calendar_date(days: u64) -> Option<(u64, u8, u8)> {
+    let day_of_cycle = i32::try_from(days % CYCLE_DAYS).ok()?;
+    let (year, month, day) = Date::from_julian_day(UNIX_EPOCH_DAY + day_of_cycle).ok()?.to_calendar_date();
+    Some((u64::try_from(year).ok()? + days / CYCLE_DAYS * CYCLE_YEARS, u8::from(month), day))
 }
 
 /// Formats a duration with its two largest units: `1 day 3 h`, `10 min`, `45 s`, `250 ms`.
@@ -141,15 +135,14 @@ pub fn median_offset(others: impl Iterator<Item = i64>) -> i64 {
 
 /// Parses a duration such as `90s`, `15m`, `24h` or `7d` into seconds.
 pub fn parse_duration(text: &str) -> Option<u32> {
-    let (digits, seconds) = match text.chars().last()? {
-        's' => (text.strip_suffix('s')?, 1),
-        'm' => (text.strip_suffix('m')?, 60),
-        'h' => (text.strip_suffix('h')?, 3_600),
-        'd' => (text.strip_suffix('d')?, 24 * 3_600),
-        _ => return None,
-    };
-    let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-    plain.then(|| digits.parse::<u32>().ok()?.checked_mul(seconds)).flatten()
+    u32::try_from(parse_duration_ms(text)? / SECOND_MS).ok()
+}
+
+/// Parses the same forms as [`parse_duration`] into milliseconds.
+pub fn parse_duration_ms(text: &str) -> Option<u64> {
+    let units = [('s', SECOND_MS), ('m', MINUTE_MS), ('h', HOUR_MS), ('d', DAY_MS)];
+    let (digits, unit_ms) = units.into_iter().find_map(|(suffix, ms)| Some((text.strip_suffix(suffix)?, ms)))?;
+    digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'))?.checked_mul(unit_ms)
 }
 
 #[cfg(test)]
@@ -175,11 +168,22 @@ mod tests {
             (1_735_689_599_001, "2024-12-31T23:59:59.001Z"),
             (1_795_298_460_000, "2026-11-21T22:01:00.000Z"),
             (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
+            (12_622_780_799_999, "2369-12-31T23:59:59.999Z"),
+            (12_622_780_800_000, "2370-01-01T00:00:00.000Z"),
+            (253_402_300_800_000, "10000-01-01T00:00:00.000Z"),
+            (u64::MAX, "584556019-04-03T14:25:51.615Z"),
         ] {
             assert_eq!(UnixMillis(ms).to_string(), text);
         }
-        // The largest value must not cause a panic.
-        assert!(UnixMillis(u64::MAX).to_string().ends_with('Z'));
+    }
+
+    #[test]
+    fn only_calendar_days_from_1970_to_9999_are_accepted() {
+        assert_eq!(UnixMillis::of_day(1970, 1, 1), Some(UnixMillis(0)));
+        assert_eq!(UnixMillis::of_day(9999, 12, 31), Some(UnixMillis(253_402_300_800_000 - DAY_MS)));
+        for (year, month, day) in [(1969, 12, 31), (10_000, 1, 1), (2100, 2, 29), (2026, 0, 1), (2026, 1, 257)] {
+            assert_eq!(UnixMillis::of_day(year, month, day), None, "{year}-{month}-{day}");
+        }
     }
 
     #[test]
