@@ -1,5 +1,6 @@
 //! Amounts in whole units for rules: exact 256-bit arithmetic, rounded up to the 4 places that Cedar's `decimal` has.
 
+use tally_domain::decimal;
 use tally_domain::facts::Amount;
 
 /// Places after the point of Cedar's `decimal`.
@@ -11,23 +12,12 @@ pub(crate) const DECIMALS_MAX: u8 = 77;
 /// The amount in whole units as Cedar writes a `decimal`, rounded up. None when it is more than a `decimal` can hold.
 pub(crate) fn whole_units(amount: &Amount, decimals: u8) -> Option<String> {
     let scaled = ten_thousandths(amount, decimals)?;
-    Some(format!("{}.{:04}", scaled / 10_000, scaled % 10_000))
+    Some(decimal::format_fixed(scaled, PLACES.into()))
 }
 
 /// The same number as Cedar's `decimal` holds it: an `i64` that counts ten-thousandths.
 pub(crate) fn ten_thousandths(amount: &Amount, decimals: u8) -> Option<i64> {
-    let mut number = amount.0;
-    let mut inexact = false;
-    for _ in PLACES..decimals {
-        inexact |= divide_by_ten(&mut number) != 0;
-    }
-    let (high, low) = number.split_last_chunk::<16>()?;
-    if high.iter().any(|b| *b != 0) {
-        return None;
-    }
-    let scale = 10u128.checked_pow(u32::from(PLACES.saturating_sub(decimals)))?;
-    let scaled = u128::from_be_bytes(*low).checked_mul(scale)?.checked_add(u128::from(inexact))?;
-    i64::try_from(scaled).ok()
+    i64::try_from(amount.rescale(decimals, PLACES)?).ok()
 }
 
 /// Parses any text that Cedar accepts as a `decimal` into ten-thousandths.
@@ -39,16 +29,6 @@ pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
 /// The largest number that Cedar's `decimal` holds. It stands for an amount without a limit, which is more than any
 /// other.
 pub(crate) const DECIMAL_MAX: &str = "922337203685477.5807";
-
-/// Divides a big-endian number by ten in place and returns the remainder.
-fn divide_by_ten(number: &mut [u8; 32]) -> u16 {
-    number.iter_mut().fold(0, |carry, digit| {
-        let n = carry * 256 + u16::from(*digit);
-        // n < 10 * 256, so the quotient is below 256.
-        *digit = (n / 10) as u8;
-        n % 10
-    })
-}
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use tally_domain::UnixMillis;
+use tally_domain::facts::Amount;
 use tally_domain::time::format_duration;
 
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.
@@ -16,13 +17,7 @@ pub fn remaining_time(ms: u64) -> String {
 
 /// Converts accounting units to whole units, exactly. A count of movements or requests is printed as it is.
 pub fn units(decimals: Option<u8>, units: u128) -> String {
-    let Some(decimals) = decimals else { return units.to_string() };
-    let digits = format!("{units:0>width$}", width = usize::from(decimals) + 1);
-    let (whole, rest) = digits.split_at_checked(digits.len() - usize::from(decimals)).unwrap_or((&digits, ""));
-    match rest.trim_end_matches('0') {
-        "" => whole.to_owned(),
-        rest => format!("{whole}.{rest}"),
-    }
+    Amount::from(units).format(decimals.unwrap_or(0))
 }
 
 /// Quotes a path for the shell, unless it has only letters, digits and safe punctuation.

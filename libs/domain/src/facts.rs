@@ -3,6 +3,7 @@
 
 pub mod account;
 mod allowance;
+mod amount;
 mod attribution;
 mod call;
 pub mod currency;
@@ -11,6 +12,7 @@ mod safe;
 mod spend;
 
 pub use allowance::{Allowance, AllowanceCap, Authorization, TypedDataFacts};
+pub use amount::Amount;
 pub use attribution::split_attribution;
 pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
@@ -80,46 +82,6 @@ pub struct TransactionFacts {
 /// Method of an empty transaction from a key to itself: it moves nothing, and replaces any other with its nonce. No
 /// function of a contract can have this name.
 pub const CANCEL_NONCE: &str = "cancel-nonce";
-
-/// An unsigned 256-bit amount in the asset's smallest unit, big-endian.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Amount(pub [u8; 32]);
-
-impl Amount {
-    /// The largest amount of 256 bits.
-    pub const MAX: Self = Self([0xff; 32]);
-}
-
-impl From<u128> for Amount {
-    fn from(n: u128) -> Self {
-        let mut bytes = [0; 32];
-        if let Some(low) = bytes.last_chunk_mut() {
-            *low = n.to_be_bytes();
-        }
-        Self(bytes)
-    }
-}
-
-/// Writes decimal digits.
-impl std::fmt::Display for Amount {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut rest = self.0;
-        let mut digits = Vec::new();
-        while rest.iter().any(|b| *b != 0) {
-            // Long division by ten, from the most significant byte.
-            let remainder = rest.iter_mut().fold(0u16, |carry, byte| {
-                let part = carry * 256 + u16::from(*byte);
-                *byte = (part / 10) as u8;
-                part % 10
-            });
-            digits.push(char::from(b'0' + remainder as u8));
-        }
-        if digits.is_empty() {
-            digits.push('0');
-        }
-        f.write_str(&digits.iter().rev().collect::<String>())
-    }
-}
 
 /// One movement of one asset to one destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -203,18 +165,4 @@ pub struct OpaqueFacts {
     pub description: String,
     /// The call, if its selector is not a standard one. A bundle with the contract's ABI may decode it.
     pub call: Option<UndecodedCall>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn amounts_print_in_decimal() {
-        for n in [0, 1, 9, 10, 255, 256, 250_000_000, u128::MAX] {
-            assert_eq!(Amount::from(n).to_string(), n.to_string());
-        }
-        let max = "115792089237316195423570985008687907853269984665640564039457584007913129639935";
-        assert_eq!(Amount([0xff; 32]).to_string(), max);
-    }
 }

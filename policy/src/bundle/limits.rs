@@ -17,6 +17,7 @@ use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;
 use std::ops::Range;
+use tally_domain::decimal::parse_units;
 use tally_domain::roster::Roster;
 use tally_domain::{Account, Currency, LimitId};
 use toml::Spanned;
@@ -292,7 +293,7 @@ impl Reader<'_> {
                 let decimals = decimals(self.definitions.assets, asset.get_ref()).unwrap_or_default();
                 let number = || Problem::Value { what: "max", given: max.get_ref().clone(), want: MAX_FORM };
                 let (whole, fraction) = digits(max.get_ref()).ok_or_else(|| self.source.error(max, number()))?;
-                let units = units(&whole, &fraction, decimals)
+                let units = parse_units::<u128>(&whole, &fraction, decimals.into())
                     .ok_or_else(|| self.source.error(max, Problem::MaxOutOfRange { decimals }))?;
                 if let Some(problem) = thousands_warning(max.get_ref()) {
                     self.definitions.warnings.warn(self.source.error(max, problem));
@@ -326,7 +327,7 @@ fn account(text: &str) -> Option<String> {
 /// Converts a number such as `2_000_000.50` to units with `decimals` places, if the result is exact.
 pub(crate) fn exact_units(text: &str, decimals: u8) -> Option<u128> {
     let (whole, fraction) = digits(text)?;
-    units(&whole, &fraction, decimals)
+    parse_units::<u128>(&whole, &fraction, decimals.into())
 }
 
 /// The digits before and after the point of a number such as `2_000_000.50`. A `_` stands between digits.
@@ -347,20 +348,12 @@ fn thousands_warning(given: &str) -> Option<Problem> {
     is_group.then(|| Problem::Thousands { given: given.to_owned(), value, thousands: format!("{whole}_{fraction}") })
 }
 
-/// Converts the number to accounting units. Returns `None` if the result is fractional or overflows.
-fn units(whole: &str, fraction: &str, decimals: u8) -> Option<u128> {
-    let fraction = fraction.trim_end_matches('0');
-    let missing = usize::from(decimals).checked_sub(fraction.len())?;
-    format!("{whole}{fraction}{}", "0".repeat(missing)).parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn numbers_are_exact_or_refused() {
-        let read = |text: &str, decimals| digits(text).and_then(|(w, p)| units(&w, &p, decimals));
         for (text, decimals, n) in [
             ("2_000_000", 6, Some(2_000_000_000_000)),
             ("0.5", 6, Some(500_000)),
@@ -371,7 +364,7 @@ mod tests {
             ("340282366920938463463374607431768211456", 0, None),
             ("1", 77, None),
         ] {
-            assert_eq!(read(text, decimals), n, "{text}");
+            assert_eq!(exact_units(text, decimals), n, "{text}");
         }
         for bad in ["", "_", "1_", "_1", "1__0", "-1", "+1", "1e3", "1.", ".5", "1.2.3", "1,000", " 1", "٣"] {
             assert_eq!(digits(bad), None, "{bad}");

@@ -6,6 +6,7 @@ use crate::bundle::rules::rule_numbers;
 use crate::bundle::{Bundle, Files, LIMITS, POLICY, file_text, limit_numbers};
 use crate::error::{BundleError, SourceLocation};
 use std::ops::Range;
+use tally_domain::decimal;
 
 /// A threshold in the policy, and a different value with which all cases still pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,14 +56,7 @@ fn neighbours(number: &str) -> Vec<String> {
     let places = number.split_once('.').map_or(0, |(_, part)| part.len());
     let digits: String = number.chars().filter(|c| c.is_ascii_digit()).collect();
     let Ok(n) = digits.parse::<u128>() else { return Vec::new() };
-    let render = |n: u128| {
-        let text = format!("{n:0>width$}", width = places + 1);
-        match text.split_at_checked(text.len() - places) {
-            Some((whole, part)) if places > 0 => format!("{whole}.{part}"),
-            _ => text,
-        }
-    };
-    n.checked_add(1).into_iter().chain(n.checked_sub(1)).map(render).collect()
+    n.checked_add(1).into_iter().chain(n.checked_sub(1)).map(|n| decimal::format_fixed(n, places)).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Currencies of bank payments.
 
+use crate::decimal;
 use crate::facts::Amount;
 use std::fmt;
 
@@ -53,12 +54,7 @@ impl Currency {
 
     /// Formats an amount of minor units in major units, such as `1234.50`.
     pub fn format_amount(self, amount: &Amount) -> String {
-        let places = usize::from(self.decimals);
-        let digits = format!("{:0>width$}", amount.to_string(), width = places + 1);
-        match digits.split_at_checked(digits.len() - places) {
-            Some((whole, part)) if places > 0 => format!("{whole}.{part}"),
-            _ => digits,
-        }
+        decimal::format_fixed(amount, self.decimals.into())
     }
 }
 
