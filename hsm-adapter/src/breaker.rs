@@ -2,16 +2,15 @@
 //! is pure: the time is an argument.
 
 use std::time::{Duration, Instant};
+use tally_domain::backoff::{ExponentialBackoff, with_jitter};
 use tally_ports::hsm::BreakerState;
 
 /// The number of consecutive device failures that open the breaker. A single failure may be transient.
 const FAILURES_MAX: u32 = 3;
 
-/// Initial delay before the HSM is probed. It doubles after each failed probe.
-const BACKOFF_INITIAL: Duration = Duration::from_millis(100);
-
-/// Maximum delay, kept short so that an operator who repairs an HSM sees it recover promptly.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The delay before a probe. The maximum is short, so that an operator who repairs an HSM sees it recover promptly.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { initial: Duration::from_millis(100), max: Duration::from_secs(5) };
 
 /// The circuit breaker of one HSM.
 #[derive(Debug)]
@@ -66,7 +65,7 @@ impl Breaker {
         *failures += 1;
         let opens = *failures >= FAILURES_MAX;
         if opens {
-            *self = Self::Open { until: now + with_jitter(BACKOFF_INITIAL, jitter), wait: BACKOFF_INITIAL };
+            *self = Self::Open { until: now + with_jitter(BACKOFF.initial, jitter), wait: BACKOFF.initial };
         }
         opens
     }
@@ -84,17 +83,12 @@ impl Breaker {
     /// Records the outcome of a probe.
     pub fn record_probe(&mut self, succeeded: bool, now: Instant, jitter: f64) {
         if let (Self::Open { wait, .. } | Self::HalfOpen { wait, .. }, false) = (&*self, succeeded) {
-            let wait = (*wait * 2).min(BACKOFF_MAX);
+            let wait = BACKOFF.after(*wait);
             *self = Self::Open { until: now + with_jitter(wait, jitter), wait };
         } else if succeeded {
             *self = Self::new();
         }
     }
-}
-
-/// `wait` with jitter: at least half of it, at most all of it.
-pub fn with_jitter(wait: Duration, jitter: f64) -> Duration {
-    wait.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
 #[cfg(test)]
@@ -123,30 +117,30 @@ mod tests {
         let (mut breaker, mut now) = (Breaker::new(), Instant::now());
         (0..FAILURES_MAX)
             .for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
-        let mut wait = BACKOFF_INITIAL;
+        let mut wait = BACKOFF.initial;
         for _ in 0..10 {
-            assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF_MAX));
+            assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF.max));
             now += wait;
-            assert!(breaker.begin_probe(now, BACKOFF_MAX));
-            assert!(!breaker.begin_probe(now, BACKOFF_MAX), "a second try beside the first");
+            assert!(breaker.begin_probe(now, BACKOFF.max));
+            assert!(!breaker.begin_probe(now, BACKOFF.max), "a second try beside the first");
             assert_eq!(breaker.state(), BreakerState::HalfOpen);
             breaker.record_probe(false, now, 1.0);
-            wait = (wait * 2).min(BACKOFF_MAX);
+            wait = (wait * 2).min(BACKOFF.max);
         }
-        assert_eq!(wait, BACKOFF_MAX);
+        assert_eq!(wait, BACKOFF.max);
         now += wait;
-        assert!(breaker.begin_probe(now, BACKOFF_MAX));
+        assert!(breaker.begin_probe(now, BACKOFF.max));
         // A probe that never returns does not prevent the next one.
-        now += BACKOFF_MAX;
-        assert!(breaker.begin_probe(now, BACKOFF_MAX));
+        now += BACKOFF.max;
+        assert!(breaker.begin_probe(now, BACKOFF.max));
         breaker.record_probe(true, now, 1.0);
         assert_eq!(breaker.state(), BreakerState::Closed);
-        assert!(!breaker.begin_probe(now + BACKOFF_MAX, BACKOFF_MAX));
+        assert!(!breaker.begin_probe(now + BACKOFF.max, BACKOFF.max));
     }
 
     #[test]
     fn breaker_delay_is_jittered() {
-        assert_eq!(with_jitter(BACKOFF_MAX, 0.0), BACKOFF_MAX / 2);
-        assert_eq!(with_jitter(BACKOFF_MAX, 1.0), BACKOFF_MAX);
+        assert_eq!(with_jitter(BACKOFF.max, 0.0), BACKOFF.max / 2);
+        assert_eq!(with_jitter(BACKOFF.max, 1.0), BACKOFF.max);
     }
 }

@@ -1,15 +1,14 @@
 //! Chooses the endpoint and backoff for each retry. The logic is pure: the caller supplies the randomness.
 
 use std::time::Duration;
+use tally_domain::backoff::{ExponentialBackoff, with_jitter};
 
 /// Maximum attempts per call: two at each of three nodes. More would only delay the error.
 pub const ATTEMPTS_MAX: u32 = 6;
 
-/// Backoff before the second round, doubled in each later round. A contended request completes in less time.
-const BACKOFF_BASE: Duration = Duration::from_millis(150);
-
-/// Maximum backoff.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The delay from the second round on. A contended request completes within the initial delay.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { initial: Duration::from_millis(150), max: Duration::from_secs(2) };
 
 /// Maximum retry delay that a node can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
@@ -58,17 +57,14 @@ impl RetryPlan {
         let attempts = usize::try_from(self.attempts).unwrap_or(usize::MAX);
         self.attempts += 1;
         let round = u32::try_from(attempts / self.endpoints).unwrap_or(u32::MAX);
+        let jitter = f64::from(jitter) / f64::from(u32::MAX);
         // The first attempt at each endpoint has no backoff.
         let pause = match round.checked_sub(1) {
             None => Duration::ZERO,
-            Some(doublings) => {
-                let full = BACKOFF_BASE.saturating_mul(1 << doublings.min(16)).min(BACKOFF_MAX);
-                full.mul_f64(0.5 + 0.5 * f64::from(jitter) / f64::from(u32::MAX))
-            }
+            Some(retries) => with_jitter(BACKOFF.delay(retries), jitter),
         };
         // Add jitter, but never retry earlier than the node requested.
-        let retry_after =
-            std::mem::take(&mut self.retry_after).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
+        let retry_after = std::mem::take(&mut self.retry_after).mul_f64(1.0 + 0.5 * jitter);
         Some(Attempt {
             endpoint: attempts % self.endpoints,
             pause: if retry_after.is_zero() { pause } else { retry_after },
@@ -86,7 +82,7 @@ mod tests {
         let steps: Vec<_> = std::iter::from_fn(|| plan.next(u32::MAX)).collect();
         assert_eq!(steps.iter().map(|s| s.endpoint).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
         assert!(steps[..3].iter().all(|s| s.pause.is_zero()));
-        assert!(steps[3..].iter().all(|s| s.pause == BACKOFF_BASE));
+        assert!(steps[3..].iter().all(|s| s.pause == BACKOFF.initial));
         assert!(RetryPlan::new(1, ATTEMPTS_MAX).next(0).is_some_and(|s| s.pause.is_zero()));
     }
 
@@ -104,7 +100,7 @@ mod tests {
             }
             assert_eq!(pauses.len(), 5 + ATTEMPTS_MAX as usize);
             assert!(pauses[1..=5].iter().all(|pause| (second..=second * 3 / 2).contains(pause)), "{pauses:?}");
-            assert!(pauses[6..].iter().all(|pause| *pause <= BACKOFF_MAX), "{pauses:?}");
+            assert!(pauses[6..].iter().all(|pause| *pause <= BACKOFF.max), "{pauses:?}");
         }
         let mut greedy = RetryPlan::new(1, ATTEMPTS_MAX);
         assert!(greedy.next(0).is_some() && greedy.shed(Duration::MAX));
@@ -120,7 +116,7 @@ mod tests {
             let pauses: Vec<_> = std::iter::from_fn(|| plan.next(jitter)).map(|s| s.pause).collect();
             assert_eq!(pauses.len(), ATTEMPTS_MAX as usize);
             for (round, pause) in pauses.iter().enumerate().skip(1) {
-                let full = (BACKOFF_BASE * (1 << (round - 1))).min(BACKOFF_MAX);
+                let full = (BACKOFF.initial * (1 << (round - 1))).min(BACKOFF.max);
                 assert!((full / 2..=full).contains(pause), "round {round}: {pause:?}");
             }
         }

@@ -5,7 +5,6 @@ mod process_state;
 use super::child::Process;
 use super::link::Link;
 use super::{GRACE, RemoteConfig};
-use crate::breaker::with_jitter;
 use crate::hsm::CONNECT_TIMEOUT;
 use crate::wire::{Liveness, ProcessTask, Request, WireResult};
 pub use process_state::ProcessState;
@@ -15,6 +14,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tally_domain::backoff::{ExponentialBackoff, with_jitter};
 use tally_domain::dsse::VerifyingKey;
 use tally_ports::Pending;
 use tally_ports::hsm::{HsmError, HsmStatus};
@@ -28,11 +28,10 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of a liveness probe. The response does not involve the HSM, and a busy machine does not delay it this long.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Initial restart delay. It doubles with each short-lived process.
-const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
-
-/// Maximum restart delay, kept short so that an operator who repairs a module sees it recover promptly.
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The restart delay, which doubles with each short-lived process. The maximum is short, so that an operator who
+/// repairs a module sees it recover promptly.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { initial: Duration::from_millis(50), max: Duration::from_secs(10) };
 
 /// A process that has run this long resets the restart delay to its initial value.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
@@ -132,7 +131,7 @@ fn supervise(
         let run = || run_until_stopped(config, process_state, running);
         let Some(why) = reset_backoff_if_stable(&mut short_lived, since + STABLE_UPTIME, run) else { return };
         running = loop {
-            let wait = BACKOFF_INITIAL.saturating_mul(1 << short_lived.min(16)).min(BACKOFF_MAX);
+            let wait = BACKOFF.delay(short_lived);
             if process_state.wait_for_shutdown(with_jitter(wait, jitter())) {
                 return;
             }
