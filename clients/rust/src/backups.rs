@@ -37,6 +37,14 @@ pub struct BackupsInfo {
     pub drill_passed: Option<UnixMillis>,
 }
 
+impl BackupsInfo {
+    /// Whether no backup is missing or faulty, no peer shares the recovery key, and the last drill, if any, passed.
+    pub fn is_healthy(&self) -> bool {
+        let drill_passed = self.drill.as_ref().is_none_or(|(outcome, _)| outcome == "passed");
+        self.missing_count == 0 && self.faults.is_empty() && self.same_key_peers.is_empty() && drill_passed
+    }
+}
+
 /// Something that a node must back up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupItem {

@@ -80,10 +80,10 @@ impl Client {
     ) -> Result<(), ClientError> {
         let to_error = |status: Status| ClientError::from_status(&link.endpoint, &status);
         // Detached content has to be sent first, so those intents stay open for `sign`.
-        let is_inline = |at: &usize| intents.get(*at).is_some_and(|sealed| sealed.intent().detached.is_none());
+        let is_inline = |at: &usize| intents.get(*at).is_some_and(|signed| signed.intent().detached.is_none());
         let sent: Vec<usize> = open.iter().copied().filter(is_inline).collect();
-        let sealed = sent.iter().filter_map(|at| intents.get(*at));
-        let requests: Vec<_> = sealed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
+        let signed = sent.iter().filter_map(|at| intents.get(*at));
+        let requests: Vec<_> = signed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
         let mut service = SigningServiceClient::new(link.channel.clone());
         let opened =
             self.await_response(link, ProbeTimeouts::DEFAULT, service.batch_sign(tokio_stream::iter(requests))).await?;

@@ -126,8 +126,8 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
-    pub fn sign_intent(&self, order: RequestParams) -> Result<SignedIntent, ClientError> {
-        order.seal(&self.profile)
+    pub fn sign_intent(&self, params: RequestParams) -> Result<SignedIntent, ClientError> {
+        params.seal(&self.profile)
     }
 
     /// Requests a signature. Repeating the call with the same intent returns the same signature.

@@ -2,7 +2,8 @@
 //!
 //! The SDK loads a profile ([`Profile`]), builds and signs intents ([`RequestParams`]), and calls nodes over mutual TLS
 //! ([`Client`]). It fails over when a node is unreachable, and routes calls for an HSM key to the key's home node. It
-//! converts responses and errors into its own types.
+//! converts responses and errors into its own types. Responses that implement `serde::Serialize` produce the JSON that
+//! `tally --json` prints for them.
 //!
 //! The SDK does not hold shares, decode transactions or make decisions. It does not verify signatures either. If you
 //! rely on a signature, check it with the chain's own library and the key's public key.
@@ -26,6 +27,7 @@ mod events;
 mod expiry;
 mod freezes;
 mod homes;
+mod json;
 mod key_details;
 mod key_retirement;
 mod limits;

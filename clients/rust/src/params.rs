@@ -220,8 +220,8 @@ impl RequestParams {
     }
 
     /// A request to refresh, repair or reshare a threshold key. Its addresses do not change.
-    pub fn change_shares(key: KeyName, order: &tally_domain::key::change::ShareChangeParams) -> Self {
-        Self::new(order.change.action(), key, ContentKind::ShareOrder, Purpose::Message, order.to_bytes())
+    pub fn change_shares(key: KeyName, params: &tally_domain::key::change::ShareChangeParams) -> Self {
+        Self::new(params.change.action(), key, ContentKind::ShareOrder, Purpose::Message, params.to_bytes())
     }
 
     /// A request to retire a signing key. A retired key never signs again, at any path.
@@ -367,8 +367,8 @@ impl RequestParams {
 
     /// Whether the intent has these request parameters. The validity period is ignored, and the request ID is compared
     /// only if `self` sets one.
-    pub fn matches_intent(&self, sealed: &SignedIntent) -> bool {
-        let intent = sealed.intent();
+    pub fn matches_intent(&self, signed: &SignedIntent) -> bool {
+        let intent = signed.intent();
         let params = Self {
             action: intent.action,
             key: intent.key.clone(),

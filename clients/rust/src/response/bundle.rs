@@ -32,7 +32,7 @@ pub struct ProposalInfo {
 }
 
 /// One change of a bundle.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ChangeInfo {
     /// `tighter` (restrictive) or `looser` (permissive).
     pub direction: String,
@@ -56,7 +56,7 @@ pub struct Proposed {
 }
 
 /// The reason why a bundle with no remaining time lock is not active.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct NotActive {
     /// The reason, such as `PARTICIPANTS`.
     pub reason: String,

@@ -18,7 +18,7 @@ pub struct FreezeInfo {
 }
 
 /// The delivery status of a change that the responding node announces to its peers.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Acknowledgements {
     /// The nodes that have stored it durably.
     pub acknowledged: Vec<NodeName>,

@@ -78,7 +78,7 @@ pub struct Suspicions {
 }
 
 /// A ban that another node has reported.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ReportedBan {
     /// The node that imposed the ban.
     pub by: NodeName,
@@ -163,7 +163,7 @@ pub struct HsmInfo {
 }
 
 /// How long an operation takes at an HSM.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct LatencyInfo {
     /// The operation.
     pub operation: String,
@@ -230,7 +230,7 @@ pub struct PolicyInfo {
 }
 
 /// One rule.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ActiveRule {
     /// Its id.
     pub id: String,

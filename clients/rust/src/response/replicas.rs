@@ -3,8 +3,11 @@
 use std::time::Duration;
 use tally_proto::v1;
 
+/// Followers report every second. One that has been silent this long is considered down.
+const SILENT_MAX: Duration = Duration::from_secs(10);
+
 /// The status of the replicas, as the owner replica reports it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ReplicasInfo {
     /// The owner's address.
     pub owner: String,
@@ -39,6 +42,18 @@ pub struct FollowerInfo {
     pub version: String,
     /// Its program is older than the store's schema, so it cannot take over.
     pub too_old: bool,
+}
+
+impl FollowerInfo {
+    /// Whether the follower has not reported for so long that it is considered down.
+    pub fn is_silent(&self) -> bool {
+        self.silent >= SILENT_MAX
+    }
+
+    /// Whether the follower could become the primary.
+    pub fn can_take_over(&self) -> bool {
+        !self.is_silent() && !self.too_old
+    }
 }
 
 pub(super) fn replicas(r: v1::Replicas) -> ReplicasInfo {

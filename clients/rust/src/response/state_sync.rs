@@ -5,7 +5,7 @@ use tally_domain::NodeName;
 use tally_proto::v1;
 
 /// The state sync of a new machine, which does not vote until it completes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct StateSyncInfo {
     /// The number of sync sources that must finish sending their state. Every source that is a signer must be among
     /// them.
@@ -15,7 +15,7 @@ pub struct StateSyncInfo {
 }
 
 /// The progress of one sync source.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct SyncSourceInfo {
     /// The node.
     pub node: NodeName,

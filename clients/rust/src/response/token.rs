@@ -53,7 +53,7 @@ pub struct DomainKeyInfo {
 }
 
 /// A rotation of a domain's key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct RotationInfo {
     /// `data` or `index`.
     pub key: String,
