@@ -215,7 +215,7 @@ impl Create {
         let submitted = store.prepare(client, params, self.request.request_id)?;
         let (domain, rule) = store.finish(&submitted, client.create_domain(&submitted.intent).await)?;
         let mut text = format!("PERMITTED by rule {rule}\n{}", record(&domain));
-        let mut document = to_json(&domain);
+        let mut document = json!(domain);
         if let Some(too_small) = checked.too_small() {
             let shorter = format!("card numbers of fewer than {} digits: {too_small}", checked.digits_min());
             text.push_str(&format!("\n{}", field("not accepted", shorter)));
@@ -275,7 +275,7 @@ async fn list_from_home_nodes(client: &Client) -> anyhow::Result<Vec<DomainInfo>
 }
 
 fn render(domain: &DomainInfo) -> CommandOutput {
-    CommandOutput::success(record(domain), to_json(domain))
+    CommandOutput::success(record(domain), json!(domain))
 }
 
 fn list(domains: &[DomainInfo]) -> CommandOutput {
@@ -285,7 +285,7 @@ fn list(domains: &[DomainInfo]) -> CommandOutput {
     };
     let lines: Vec<String> = domains.iter().map(line).collect();
     let text = if lines.is_empty() { "no token domains".into() } else { lines.join("\n") };
-    CommandOutput::success(text, json!({ "domains": domains.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "domains": domains }))
 }
 
 fn record(d: &DomainInfo) -> String {
@@ -312,20 +312,6 @@ fn record(d: &DomainInfo) -> String {
         lines.push(field("to be destroyed", format!("{} keys", d.doomed_keys)));
     }
     lines.join("\n")
-}
-
-fn to_json(d: &DomainInfo) -> Value {
-    let key = |k: &tally_client::DomainKeyInfo| {
-        json!({ "key": k.key, "version": k.version, "state": k.state, "dependents": k.dependents,
-                "sealed": k.sealed, "made_at_ms": k.made_at.0 })
-    };
-    let rotation = |r: &tally_client::RotationInfo| json!({ "key": r.key, "to_version": r.to_version, "state": r.state, "done": r.done, "shred": r.shred });
-    json!({
-        "domain": d.name.as_str(), "state": d.state, "home": d.home.as_str(), "format": d.format, "reuse": d.reuse,
-        "mode": d.mode, "uses": d.uses, "life_s": d.life_s, "brands": d.brands, "doomed_keys": d.doomed_keys,
-        "keys": d.keys.iter().map(key).collect::<Vec<_>>(),
-        "rotations": d.rotations.iter().map(rotation).collect::<Vec<_>>(),
-    })
 }
 
 /// Adds the verdict, the permitting rule and the request ID to a JSON document.

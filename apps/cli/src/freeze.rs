@@ -2,11 +2,11 @@
 
 use crate::intents::IntentStore;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_cli_support::formatting::utc;
 use tally_cli_support::input;
-use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::output::{CommandOutput, Progress, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Acknowledgements, Client, ClientError, Code, Exit, FreezeInfo, Frozen, Refused, RequestParams, Unfrozen,
@@ -53,15 +53,6 @@ pub fn line(f: &FreezeInfo) -> String {
     format!("{} by {} since {} (freeze {})", f.scope, f.name.by, utc(f.time), f.name.id)
 }
 
-/// Formats a freeze as JSON.
-pub fn to_json(f: &FreezeInfo) -> Value {
-    json!({
-        "scope": f.scope.as_str(), "key": f.scope.key().map(KeyName::as_str), "node": f.name.by.as_str(),
-        "id": f.name.id.to_string(), "since": utc(f.time), "since_ms": f.time.0,
-        "intent_digest": f.intent_digest.to_string(),
-    })
-}
-
 fn scope(key: Option<KeyName>) -> Scope {
     key.map_or(Scope::All, Scope::Key)
 }
@@ -99,15 +90,11 @@ impl Freeze {
             lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable.join(", "))));
         }
         lines.push(field("to unfreeze", format!("tally unfreeze{}", option(&scope))));
-        let mut document = to_json(&frozen.freeze);
-        if let Value::Object(members) = &mut document {
-            members.insert("verdict".into(), "frozen".into());
-            members.insert("rule".into(), frozen.rule.into());
-            members.insert("request_id".into(), prepared.intent.request_id().to_string().into());
-            members.insert("acknowledged".into(), names(&frozen.told.acknowledged));
-            members.insert("waiting".into(), names(&frozen.told.waiting));
-            members.insert("not_yet_stopped".into(), usable.clone().into());
-        }
+        let result = json!({
+            "verdict": "frozen", "rule": frozen.rule, "request_id": prepared.intent.request_id().to_string(),
+            "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": usable,
+        });
+        let document = merge(json!(frozen.freeze), result);
         let exit = if usable.is_empty() { Exit::Done } else { Exit::Unavailable };
         Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
     }
@@ -132,7 +119,6 @@ impl Unfreeze {
         let (mut lifts, others): (Vec<_>, Vec<_>) =
             active_freezes(&client).await?.into_iter().partition(|f| f.scope == scope);
         lifts.sort_by_key(|f| f.time);
-        let freezes_json: Vec<_> = lifts.iter().map(to_json).collect();
         let remaining = remaining_freezes(&scope, &others);
         if lifts.is_empty() && !self.dry_run {
             let endpoint = client.endpoints().next().unwrap_or_default();
@@ -142,7 +128,7 @@ impl Unfreeze {
         if self.dry_run {
             let head = if lifts.is_empty() { format!("no freeze of {scope} is in force") } else { "would lift".into() };
             let lines = std::iter::once(head).chain(lifts.iter().map(|f| field("freeze", line(f)))).chain(remaining);
-            let document = json!({ "verdict": "nothing lifted", "freezes": freezes_json });
+            let document = json!({ "verdict": "nothing lifted", "freezes": lifts });
             return Ok(CommandOutput::success(lines.collect::<Vec<_>>().join("\n"), document));
         }
         let store = IntentStore::for_profile(profile.path()?);
@@ -158,13 +144,10 @@ impl Unfreeze {
             let lifted = store.finish(&prepared, lifted)?;
             let id = prepared.intent.request_id();
             lines.extend(lifted_lines(&scope, id, chunk, &lifted));
-            requests.push(json!({
-                "request_id": id.to_string(), "rule": lifted.rule, "signers": lifted.signers,
-                "acknowledged": names(&lifted.told.acknowledged), "waiting": names(&lifted.told.waiting),
-            }));
+            requests.push(merge(json!({ "request_id": id.to_string() }), json!(lifted)));
         }
         lines.extend(remaining);
-        let document = json!({ "verdict": "lifted", "freezes": freezes_json, "requests": requests });
+        let document = json!({ "verdict": "lifted", "freezes": lifts, "requests": requests });
         Ok(CommandOutput::success(lines.join("\n"), document))
     }
 }
@@ -204,11 +187,6 @@ pub fn delivery_lines(delivery: &Acknowledgements) -> Vec<String> {
         .into_iter()
         .flatten()
         .collect()
-}
-
-/// Formats node names as JSON.
-pub fn names(nodes: &[NodeName]) -> Value {
-    nodes.iter().map(NodeName::as_str).collect()
 }
 
 /// Returns the union of the freezes known to all endpoints, because a single node may have missed some.

@@ -16,7 +16,7 @@ use health::{NodeResponse, Validity, VoterAvailability, is_skewed, problems, ske
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
 use tally_cli_support::clock::now;
-use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
 use tally_domain::time::{format_duration, format_offset, median_offset};
@@ -176,50 +176,11 @@ pub fn last_signed(hsm: &HsmInfo) -> String {
     hsm.proven_ms_ago.map_or_else(|| "never".into(), |ms| format!("{} s ago", ms / 1_000))
 }
 
-/// Formats a node's HSM status as JSON.
-pub fn hsm_json(hsm: &HsmInfo) -> Value {
-    let latency =
-        |l: &LatencyInfo| json!({ "operation": l.operation, "count": l.count, "p50_us": l.p50_us, "p99_us": l.p99_us });
-    json!({
-        "ok": hsm.error.is_none(), "error": hsm.error, "module": hsm.module, "model": hsm.model, "label": hsm.label,
-        "serial": hsm.serial, "hardware": hsm.hardware, "firmware": hsm.firmware, "cryptoki": hsm.cryptoki,
-        "isolation": hsm.isolation, "process": hsm.process, "restarts": hsm.restarts,
-        "sessions": hsm.sessions, "capabilities": hsm.capabilities, "breaker": hsm.breaker, "queued": hsm.queued, "hung": hsm.hung, "pin": hsm.pin, "proven_ms_ago": hsm.proven_ms_ago,
-        "latencies": hsm.latencies.iter().map(latency).collect::<Vec<_>>(),
-        "standby": hsm.standby.as_deref().map(hsm_json),
-    })
-}
-
 fn to_json(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
-    let node = match response {
-        Ok(node) => node,
-        Err(error) => return json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
-    };
-    let peers = node.peers.iter().map(|p| {
-        json!({
-            "node": p.node.as_str(), "address": p.address, "reachable": p.reachable, "incarnation": p.incarnation.0,
-            "bundle_digest": p.bundle_digest.map(|d| d.to_string()), "clock_offset_ms": p.clock_offset_ms,
-            "fenced": p.fenced, "learning": p.learning, "edition": p.edition, "role": p.role.as_str(),
-            "last_heard_ms": p.last_heard.map(|at| at.0),
-        })
-    });
-    let mut document = json!({
-        "endpoint": endpoint, "up": true, "node": node.node.as_str(), "role": node.role.as_str(), "cluster": node.cluster.as_str(),
-        "version": node.version, "incarnation": node.incarnation.0, "bundle_digest": node.bundle_digest.to_string(),
-        "bundle_version": node.bundle_version,
-        "bundle_not_after_ms": node.bundle_not_after.map(|t| t.0), "time_ms": node.time.0, "started_at_ms": node.started_at.0,
-        "log_size": node.log_size, "sessions": node.sessions, "keys": node.keys,
-        "hsm": hsm_json(&node.hsm), "work": work::to_json(node),
-        "peers": peers.collect::<Vec<_>>(), "learning": state_sync::to_json(node),
-        "quorum": {
-            "limits": node.quorum.limits, "voters": node.quorum.voters, "votes": node.quorum.votes,
-            "may_be_bad": node.quorum.faulty, "may_have_forgotten": node.quorum.restored,
-        },
-        "certificates": certificates::to_json(node),
-        "replicas": replicas::to_json(node), "sinks": sinks::to_json(node), "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
-    });
-    document.as_object_mut().into_iter().for_each(|document| document.extend(suspicion::to_json(node)));
-    document
+    match response {
+        Ok(node) => merge(json!({ "endpoint": endpoint, "up": true }), json!(node)),
+        Err(error) => json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
+    }
 }
 
 #[cfg(test)]

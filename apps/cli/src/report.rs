@@ -44,12 +44,8 @@ impl Report {
             async || when_indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
         let Some(path) = &self.out else {
             let report = report().await?.found;
-            let tables: Vec<_> = report.tables.iter().map(table_json).collect();
             let text = std::iter::once(report.title.clone()).chain(report.tables.iter().map(table_text));
-            return Ok(CommandOutput::success(
-                text.collect::<Vec<_>>().join("\n\n"),
-                json!({ "title": report.title, "tables": tables }),
-            ));
+            return Ok(CommandOutput::success(text.collect::<Vec<_>>().join("\n\n"), json!(report)));
         };
         let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         if !["html", "htm", "csv"].contains(&extension.as_str()) {
@@ -77,11 +73,6 @@ impl Report {
         file.persist_noclobber(path).with_context(write_error)?;
         Ok(CommandOutput::success(format!("wrote {}", path.display()), json!({ "file": path })))
     }
-}
-
-fn table_json(table: &ReportTable) -> serde_json::Value {
-    let rows: Vec<_> = table.rows.iter().map(|row| &row.cells).collect();
-    json!({ "id": table.id, "title": table.title, "columns": table.columns, "rows": rows, "remark": table.remark })
 }
 
 fn table_text(table: &ReportTable) -> String {

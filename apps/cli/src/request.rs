@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tally_cli_support::approve;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::input;
-use tally_cli_support::output::{CommandOutput, Printer, field};
+use tally_cli_support::output::{CommandOutput, Printer, field, merge};
 use tally_client::{Client, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
@@ -80,9 +80,8 @@ impl Request {
             Self::Outcome { id, progress, transaction } => {
                 let not_notified =
                     client.report_outcome(id, progress, &transaction, tally_cli_support::clock::now()).await?;
-                let lines = not_notified
-                    .iter()
-                    .map(|(endpoint, explain_state)| field("not notified", format!("{endpoint}: {explain_state}")));
+                let lines =
+                    not_notified.iter().map(|(endpoint, error)| field("not notified", format!("{endpoint}: {error}")));
                 let lines: Vec<_> =
                     std::iter::once(format!("request {id} is {}", progress.as_str())).chain(lines).collect();
                 let not_notified: Vec<_> = not_notified.iter().map(|(endpoint, _)| endpoint).collect();
@@ -99,7 +98,7 @@ fn render_cancelled(request: &RequestInfo) -> CommandOutput {
     let head = "CANCELLED: the request can no longer be signed";
     CommandOutput::success(
         format!("{head}\n{}", record(request)),
-        to_json_with(request, json!({ "verdict": "cancelled" })),
+        merge(to_json(request), json!({ "verdict": "cancelled" })),
     )
 }
 
@@ -121,16 +120,7 @@ fn render_cancel_plan(request: &RequestInfo, me: &ClientId) -> CommandOutput {
         }
     };
     let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would_cancel });
-    CommandOutput::success(format!("{head}\n{}", record(request)), to_json_with(request, plan))
-}
-
-/// Formats a request as JSON, with additional members.
-fn to_json_with(request: &RequestInfo, more: Value) -> Value {
-    let mut document = to_json(request);
-    if let (Value::Object(members), Value::Object(more)) = (&mut document, more) {
-        members.extend(more);
-    }
-    document
+    CommandOutput::success(format!("{head}\n{}", record(request)), merge(to_json(request), plan))
 }
 
 fn line(r: &RequestInfo) -> String {
@@ -218,11 +208,12 @@ fn to_json(r: &RequestInfo) -> Value {
     };
     json!({
         "request_id": r.request_id.to_string(), "state": state, "reason": reason,
-        "sentence": explain_state(&r.state), "said": approve::decisions_json(&r.said),
-        "pending": pending.map(approve::to_json), "action": r.action,
+        "sentence": explain_state(&r.state), "said": r.said,
+        "pending": pending, "action": r.action,
         "key": r.key.as_str(), "tenant": r.tenant.as_str(), "client": r.client.as_str(),
         "intent_digest": r.intent_digest.to_string(), "received_at": utc(r.received_at),
-        "received_at_ms": r.received_at.0, "updated_at": utc(r.updated_at), "updated_at_ms": r.updated_at.0, "result": signed.map(crate::sign::to_json),
+        "received_at_ms": r.received_at.0, "updated_at": utc(r.updated_at), "updated_at_ms": r.updated_at.0,
+        "result": signed.map(crate::sign::to_json),
     })
 }
 

@@ -301,15 +301,6 @@ pub fn ethereum(signed: &Signed) -> Option<String> {
 /// A signature as a JSON object.
 pub fn to_json(signed: &Signed) -> Value {
     let raw = is_evm_transaction(signed).then(|| format!("0x{}", hex::encode(&signed.signed_payload)));
-    let listed = signed.signatures.iter().map(|one| {
-        json!({
-            "path": one.path.to_string(),
-            "public_key": hex::encode(&one.public_key),
-            "signature": hex::encode(&one.signature),
-            "recovery_id": one.recovery_id,
-            "signed_bytes": hex::encode(&one.signed_bytes),
-        })
-    });
     let mut document = json!({
         "rule": signed.rule,
         "signer_count": if signed.home.is_some() { 1 } else { signed.certificate.votes.len() },
@@ -321,7 +312,7 @@ pub fn to_json(signed: &Signed) -> Value {
         "signed_bytes": hex::encode(&signed.signed_bytes),
         "transaction_hash": raw.is_some().then(|| keccak256(&signed.signed_payload).to_string()),
         "raw_transaction": raw,
-        "signatures": listed.collect::<Vec<_>>(),
+        "signatures": signed.signatures,
     });
     if let (Value::Object(members), Some(kind)) = (&mut document, signed.format) {
         members.extend(wallet::members(kind, signed));

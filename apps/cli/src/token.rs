@@ -10,7 +10,7 @@ use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{BoundCard, Client, DoneBy, Exit, RequestParams, TokenInfo};
-use tally_domain::token::CardToken as TokenText;
+use tally_domain::token::CardToken;
 use tally_domain::{KeyName, RequestId, SecretBytes, Subject, text};
 use tally_tokenization::pan::{BadPan, Form};
 use tally_tokenization::{Call, Pan};
@@ -72,7 +72,7 @@ pub struct Create {
 #[derive(Debug, clap::Args)]
 pub struct Reveal {
     /// The card token.
-    token: TokenText,
+    token: CardToken,
     #[command(flatten)]
     common: Common,
     /// The purpose of the reveal, as named in the policy, such as `refund`.
@@ -111,7 +111,7 @@ pub struct Search {
 #[derive(Debug, clap::Args)]
 pub struct TokenArgs {
     /// The card token.
-    token: TokenText,
+    token: CardToken,
     #[command(flatten)]
     common: Common,
 }
@@ -121,7 +121,7 @@ pub struct TokenArgs {
 pub struct Delete {
     /// The card token.
     #[arg(required_unless_present = "subject", conflicts_with = "subject")]
-    token: Option<TokenText>,
+    token: Option<CardToken>,
     /// Delete all card numbers of this subject (cardholder). Exits with code 1 if there are none.
     #[arg(long)]
     subject: Option<Subject>,
@@ -200,7 +200,7 @@ impl Search {
         if fields.is_empty() {
             fields.push(field("token", "none"));
         }
-        let tokens: Vec<&str> = found.tokens.iter().map(TokenText::as_str).collect();
+        let tokens: Vec<&str> = found.tokens.iter().map(CardToken::as_str).collect();
         Ok(render(&domain, &id, &found.by, fields, json!({ "tokens": tokens })))
     }
 }
@@ -211,8 +211,7 @@ impl TokenArgs {
         let params = RequestParams::tokens(domain.clone(), "", Call::Show { token: self.token }).note(&note);
         let prepared = store.prepare(client, params, request_id)?;
         let (info, by) = store.finish(&prepared, client.token(&prepared.intent).await)?;
-        let (fields, document) = to_fields_and_json(&info);
-        Ok(render(&domain, &prepared.intent.request_id(), &by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &by, token_lines(&info), json!(info)))
     }
 }
 
@@ -290,7 +289,7 @@ fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     }
 }
 
-fn to_fields_and_json(t: &TokenInfo) -> (Vec<String>, Value) {
+fn token_lines(t: &TokenInfo) -> Vec<String> {
     let mut fields = vec![field("token", &t.token), field("state", &t.state), field("created", utc(t.made_at))];
     fields.extend(t.brand.as_ref().map(|brand| field("brand", brand)));
     if let (Some(bin), Some(last4)) = (&t.bin, &t.last4) {
@@ -299,12 +298,7 @@ fn to_fields_and_json(t: &TokenInfo) -> (Vec<String>, Value) {
     fields.extend(t.subject.as_ref().map(|subject| field("subject", subject)));
     fields.extend(t.expires_at.map(|at| field("expires", utc(at))));
     fields.extend(t.uses_left.map(|uses| field("uses left", uses)));
-    let document = json!({
-        "token": t.token.as_str(), "state": t.state, "brand": t.brand, "bin": t.bin, "last4": t.last4,
-        "digits": t.digits, "subject": t.subject, "made_at_ms": t.made_at.0,
-        "expires_at_ms": t.expires_at.map(|at| at.0), "uses_left": t.uses_left,
-    });
-    (fields, document)
+    fields
 }
 
 fn render(domain: &KeyName, id: &RequestId, by: &DoneBy, fields: Vec<String>, mut document: Value) -> CommandOutput {

@@ -5,7 +5,7 @@ mod agree;
 mod approver;
 mod show;
 
-pub use show::{Approvals, decision_lines, decisions_json, pending_lines, to_json};
+pub use show::{Approvals, decision_lines, pending_lines};
 
 use crate::input;
 use crate::output::{CommandOutput, UsageError, field};
@@ -194,8 +194,9 @@ fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submis
     let failures: Vec<_> =
         submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();
     let document = json!({
-        "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by, "not_taken_by": failures,
-        "request": to_json(&PendingInfo { summary: agreed.request.summary.clone(), ..submission.last.clone() }),
+        "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by,
+        "not_taken_by": failures,
+        "request": PendingInfo { summary: agreed.request.summary.clone(), ..submission.last.clone() },
     });
     CommandOutput::success(lines.join("\n"), document)
 }
@@ -208,8 +209,9 @@ fn render_repeated(agreed: &AgreedView, earlier: &ApprovalInfo) -> CommandOutput
     lines.push(field("state", &agreed.request.state));
     lines.extend(show::missing_lines(&agreed.request));
     let document = json!({
-        "verdict": verdict, "person": approver.as_str(), "already_at": at.to_string(), "taken_by": [], "not_taken_by": [],
-        "request": to_json(&agreed.request),
+        "verdict": verdict, "person": approver.as_str(), "already_at": at.to_string(), "taken_by": [],
+        "not_taken_by": [],
+        "request": agreed.request,
     });
     CommandOutput::success(lines.join("\n"), document)
 }

@@ -146,6 +146,14 @@ pub fn metadata_lines(refused: &Refused) -> Vec<String> {
     first.chain(rest).filter_map(|name| Some(metadata_line(name, refused.metadata.get(name)?))).collect()
 }
 
+/// Appends the members of the JSON object `more` to the object `document`.
+pub fn merge(mut document: Value, more: Value) -> Value {
+    if let (Value::Object(members), Value::Object(more)) = (&mut document, more) {
+        members.extend(more);
+    }
+    document
+}
+
 /// Formats a node's error as JSON.
 pub fn refusal_json(refused: &Refused) -> Value {
     json!({

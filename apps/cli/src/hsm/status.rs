@@ -1,6 +1,6 @@
 //! `tally hsm status`: prints one block for each HSM.
 
-use crate::node::{hsm_json, last_signed};
+use crate::node::last_signed;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tally_cli_support::output::{CommandOutput, field};
@@ -70,7 +70,7 @@ fn hsm_lines(hsm: &HsmInfo, canary: &str) -> Vec<String> {
 
 fn document(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
     match response {
-        Ok(node) => json!({ "endpoint": endpoint, "up": true, "node": node.node.as_str(), "hsm": hsm_json(&node.hsm) }),
+        Ok(node) => json!({ "endpoint": endpoint, "up": true, "node": node.node.as_str(), "hsm": node.hsm }),
         Err(error) => json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
     }
 }

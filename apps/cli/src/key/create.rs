@@ -1,6 +1,6 @@
 //! `tally key create`
 
-use super::show::{record, to_json};
+use super::show::record;
 use crate::intents::IntentStore;
 use serde_json::Value;
 use tally_cli_support::input;
@@ -70,7 +70,7 @@ impl Create {
         drop(progress);
         let created = store.finish(&prepared, created)?;
         let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.key));
-        let mut document = to_json(&created.key);
+        let mut document = serde_json::to_value(&created.key)?;
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "permitted".into());
             members.insert("rule".into(), created.rule.into());

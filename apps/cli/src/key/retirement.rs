@@ -91,12 +91,9 @@ fn render(name: &KeyName, goal: RetirementState, result: &RetiredKey) -> Command
                 .into(),
         );
     }
-    let nodes = result.nodes.iter().map(|node_state| {
-        json!({ "node": node_state.node.as_str(), "state": node_state.state.map(RetirementState::as_str), "reason": node_state.reason.map(Reason::as_str) })
-    });
     let json = json!({
         "verdict": verdict, "key": name.as_str(), "rule": result.rule, "request_id": result.certified_by.to_string(),
-        "nodes": nodes.collect::<Vec<_>>(), "missing": missing,
+        "nodes": result.nodes, "missing": missing,
     });
     CommandOutput::with_exit(exit, lines.join("\n"), json)
 }

@@ -51,7 +51,7 @@ pub fn distinct(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, UsageError> 
 
 struct Plan {
     key: KeyName,
-    order: ShareChangeParams,
+    params: ShareChangeParams,
     before: Holders,
     after: Holders,
 }
@@ -67,10 +67,10 @@ impl Shares {
     ) -> anyhow::Result<CommandOutput> {
         let store = IntentStore::for_profile(profile.path()?);
         let plan = self.plan(client, &store, change).await?;
-        let order = RequestParams::change_shares(self.name, &plan.order).note(&self.note);
-        let order = self.valid_for.into_iter().fold(order, RequestParams::valid_for);
+        let params = RequestParams::change_shares(self.name, &plan.params).note(&self.note);
+        let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
         if self.dry_run {
-            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(order)?, None).await?;
+            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(params)?, None).await?;
             let text = format!("{}\n{}\nDry run: nothing was changed.", plan.text(), lines.join("\n"));
             return Ok(CommandOutput::with_exit(
                 exit,
@@ -78,7 +78,7 @@ impl Shares {
                 json!({ "dry_run": true, "plan": plan.json(), "judgement": evaluation }),
             ));
         }
-        let request = store.prepare(client, order, self.request_id)?;
+        let request = store.prepare(client, params, self.request_id)?;
         let intent = request.intent.intent();
         out.print_line(&format!("{}\n{}", plan.text(), field("request", intent.request_id)));
         let progress = Progress::start("1/2 creating new shares; Ctrl-C keeps the old ones", None);
@@ -108,7 +108,7 @@ impl Shares {
         // A retried request keeps its original epoch, even if it has completed in the meantime.
         let earlier = self.request_id.map(|id| store.find(client, id)).transpose()?.flatten();
         let earlier =
-            earlier.and_then(|sealed| ShareChangeParams::from_bytes(change.action(), &sealed.intent().content).ok());
+            earlier.and_then(|signed| ShareChangeParams::from_bytes(change.action(), &signed.intent().content).ok());
         let before = Holders { threshold, nodes: participants };
         if let Some(non_holder) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
             let holders = join_names(&before.nodes);
@@ -122,7 +122,7 @@ impl Shares {
             change.after(&before).map_err(|bad| UsageError(bad.metadata.get("detail").cloned().unwrap_or_default()))?;
         Ok(Plan {
             key,
-            order: ShareChangeParams { from: earlier.map_or(epoch, |order| order.from), change },
+            params: ShareChangeParams { from: earlier.map_or(epoch, |params| params.from), change },
             before,
             after,
         })
@@ -131,19 +131,19 @@ impl Shares {
 
 impl Plan {
     fn text(&self) -> String {
-        let Self { key, order, before, after } = self;
+        let Self { key, params, before, after } = self;
         let mut lines = vec![
             format!(
                 "PLAN: {} {key} from epoch {}; its addresses do not change, and it can sign throughout",
-                order.change.as_str(),
-                order.from.0
+                params.change.as_str(),
+                params.from.0
             ),
             field("now", before),
             field("afterwards", after),
         ];
         let leaving = join_names(before.nodes.iter().filter(|node| !after.nodes.contains(node)));
         lines.extend((!leaving.is_empty()).then(|| field("leaving", leaving)));
-        let repaired = order.change.repaired();
+        let repaired = params.change.repaired();
         let dealers = join_names(before.nodes.iter().filter(|node| !repaired.contains(node)));
         let consent =
             |node| field("consent", format!("at {dealers}: tallyd --config FILE --accept-repair {key} {node}"));
@@ -157,8 +157,9 @@ impl Plan {
     fn json(&self) -> Value {
         let holders = |holders: &Holders| json!({ "t": holders.threshold.t(), "nodes": names(&holders.nodes) });
         json!({
-            "change": self.order.change.as_str(), "key": self.key.as_str(), "from_epoch": self.order.from.0,
-            "before": holders(&self.before), "after": holders(&self.after), "repaired": names(&self.order.change.repaired()),
+            "change": self.params.change.as_str(), "key": self.key.as_str(), "from_epoch": self.params.from.0,
+            "before": holders(&self.before), "after": holders(&self.after),
+            "repaired": names(&self.params.change.repaired()),
         })
     }
 

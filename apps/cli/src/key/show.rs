@@ -2,8 +2,8 @@
 
 use crate::freeze;
 use crate::node::signers::SignerHealth;
-use serde_json::{Value, json};
-use tally_cli_support::output::{CommandOutput, field};
+use serde_json::json;
+use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
 use tally_domain::Network;
 
@@ -23,7 +23,8 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
             _ if let Some(network) = k.network.as_deref().and_then(Network::of_chain) => format!("on {network}"),
             _ => k.evm_address.clone().unwrap_or_else(|| abbreviate(&k.public_key)),
         };
-        let backup = if is_backed_up(k) == Some(false) { "  not backed up" } else { "" };
+        let backup =
+            if k.not_backed_up_at.as_ref().is_some_and(|nodes| !nodes.is_empty()) { "  not backed up" } else { "" };
         let (scheme, purpose) = (k.backing.scheme(), k.purpose.as_str());
         format!(
             "{:<names$}  {scheme:<schemes$}  {:<shapes$}  {purpose:<11}  {:<8}  {public}{backup}",
@@ -34,7 +35,7 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
     };
     let lines: Vec<_> = keys.iter().map(line).collect();
     let text = if lines.is_empty() { "no keys".into() } else { lines.join("\n") };
-    CommandOutput::success(text, json!({ "keys": keys.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "keys": keys }))
 }
 
 /// Shows one key, the freezes that cover it, and the nodes that can currently sign with it.
@@ -45,11 +46,7 @@ pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealt
         signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())),
     );
     lines.extend(covering.iter().map(|f| field("FROZEN", freeze::line(f))));
-    let mut document = to_json(k);
-    if let Value::Object(members) = &mut document {
-        members.insert("freezes".into(), covering.into_iter().map(freeze::to_json).collect());
-        members.insert("signers".into(), signers.map(SignerHealth::to_json).into());
-    }
+    let document = merge(json!(k), json!({ "freezes": covering, "signers": signers.map(SignerHealth::to_json) }));
     CommandOutput::success(lines.join("\n"), document)
 }
 
@@ -93,33 +90,6 @@ pub fn record(k: &KeyInfo) -> String {
     let is_for_evm = network.is_none_or(|(_, known)| known.is_none());
     lines.extend(k.evm_address.as_ref().filter(|_| is_for_evm).map(|address| field("address", address)));
     lines.join("\n")
-}
-
-/// Formats one key as JSON.
-pub fn to_json(k: &KeyInfo) -> Value {
-    let mut document = json!({
-        "name": k.name.as_str(), "backing": k.backing.kind().as_str(), "scheme": k.backing.scheme(),
-        "purpose": k.purpose.as_str(), "state": k.state, "public_key": hex::encode(&k.public_key),
-        "evm_address": k.evm_address, "backed_up": is_backed_up(k), "not_backed_up_at": k.not_backed_up_at,
-        "network": k.network,
-    });
-    let more = match &k.backing {
-        KeyBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => json!({
-            "chain_code": chain_code.map(|code| hex::encode(code.0)),
-            "t": threshold.t(), "n": threshold.n(), "epoch": epoch.0, "xpub": xpub,
-            "participants": participants.iter().map(|p| p.as_str()).collect::<Vec<_>>(),
-        }),
-        KeyBacking::Kek { home, check_value } => json!({ "home": home.as_str(), "check_value": check_value }),
-        KeyBacking::Hsm { public_key, home } => json!({ "home": home.as_str(), "pem": public_key.to_pem() }),
-    };
-    if let (Value::Object(members), Value::Object(more)) = (&mut document, more) {
-        members.extend(more);
-    }
-    document
-}
-
-fn is_backed_up(k: &KeyInfo) -> Option<bool> {
-    k.not_backed_up_at.as_ref().map(Vec::is_empty)
 }
 
 /// The maximum number of characters of a public key in a list.

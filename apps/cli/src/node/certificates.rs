@@ -1,7 +1,6 @@
 //! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
 use super::health::NodeResponse;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::field;
@@ -42,12 +41,6 @@ pub fn expired(responses: &[NodeResponse<'_>]) -> BTreeSet<String> {
             .map(|c| format!("the TLS certificate of {} has expired", owner_name(node, c).trim_start_matches("peer ")))
     });
     past_expiry.collect()
-}
-
-/// Formats the certificates as JSON.
-pub fn to_json(node: &NodeInfo) -> Value {
-    let one = |c: &CertificateInfo| json!({ "whose": c.whose, "name": c.name, "not_after_ms": c.not_after.0 });
-    node.certificates.iter().map(one).collect()
 }
 
 #[cfg(test)]

@@ -1,16 +1,7 @@
 //! A node's replicas in `tally node status`.
 
-use serde_json::{Value, json};
-use std::time::Duration;
 use tally_cli_support::output::field;
 use tally_client::{FollowerInfo, NodeInfo};
-
-/// Followers report every second. One that has been silent this long is considered down.
-const SILENT_MAX: Duration = Duration::from_secs(10);
-
-fn can_take_over(follower: &FollowerInfo) -> bool {
-    follower.silent < SILENT_MAX && !follower.too_old
-}
 
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let Some(replicas) = &node.replicas else { return Vec::new() };
@@ -26,7 +17,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         replicas.owner, replicas.head, replicas.steps_of_followers
     );
     let follower = |follower: &FollowerInfo| {
-        let silent = (follower.silent >= SILENT_MAX).then(|| format!(", SILENT for {} s", follower.silent.as_secs()));
+        let silent = follower.is_silent().then(|| format!(", SILENT for {} s", follower.silent.as_secs()));
         let old = if follower.too_old { ", TOO OLD to take over" } else { "" };
         let FollowerInfo { address, behind, version, .. } = follower;
         field("follower", format!("{address} ({version}): {behind} entries behind{}{old}", silent.unwrap_or_default()))
@@ -43,24 +34,8 @@ pub fn problems(node: &NodeInfo) -> Vec<String> {
         .refused_setting
         .as_ref()
         .map(|setting| format!("{name} would refuse to start on its database: {setting}"));
-    let is_alone = !replicas.followers.is_empty() && !replicas.followers.iter().any(can_take_over);
+    let is_alone = !replicas.followers.is_empty() && !replicas.followers.iter().any(FollowerInfo::can_take_over);
     weak.into_iter()
         .chain(is_alone.then(|| format!("no follower of {name} could take over: start or update one")))
         .collect()
-}
-
-pub fn to_json(node: &NodeInfo) -> Value {
-    let Some(replicas) = &node.replicas else { return Value::Null };
-    let follower = |f: &FollowerInfo| {
-        json!({
-            "address": f.address, "behind": f.behind, "silent_ms": f.silent.as_millis(), "version": f.version,
-            "can_take_over": can_take_over(f),
-        })
-    };
-    json!({
-        "owner": replicas.owner, "head": replicas.head, "appends": replicas.appends,
-        "steps_of_followers": replicas.steps_of_followers, "followers": replicas.followers.iter().map(follower).collect::<Vec<_>>(),
-        "server_version": replicas.server_version, "synchronous_commit": replicas.synchronous_commit,
-        "synchronous_standby_names": replicas.synchronous_standby_names, "refused_setting": replicas.refused_setting,
-    })
 }

@@ -1,6 +1,5 @@
 //! The progress of a new machine's state sync, for each sync source.
 
-use serde_json::{Value, json};
 use tally_cli_support::output::field;
 use tally_client::{NodeInfo, SyncSourceInfo};
 use tally_domain::Reason;
@@ -51,16 +50,4 @@ pub fn problem(node: &NodeInfo) -> Option<String> {
         format!("it is waiting for state sync from {}", unfinished.join(", "))
     };
     Some(format!("{} is a new machine and does not vote yet: {why}", node.node))
-}
-
-/// Formats the progress as JSON, or null if the node is not in state sync.
-pub fn to_json(node: &NodeInfo) -> Value {
-    let source = |t: &SyncSourceInfo| {
-        json!({
-            "node": t.node.as_str(), "done": t.done, "ids": t.ids, "claims": t.claims, "names": t.names,
-            "trouble": t.trouble,
-        })
-    };
-    let Some(sync) = &node.learning else { return Value::Null };
-    json!({ "needed": sync.needed, "tellers": sync.tellers.iter().map(source).collect::<Vec<_>>() })
 }

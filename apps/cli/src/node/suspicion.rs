@@ -1,6 +1,5 @@
 //! Signs of peer misbehavior: a node's own bans, bans reported by other nodes, and interrupted checks.
 
-use serde_json::{Map, Value, json};
 use tally_cli_support::output::field;
 use tally_client::{InterruptedCheckInfo, NodeInfo};
 use tally_ports::store::INTERRUPTIONS_MAX;
@@ -40,29 +39,11 @@ pub fn problems(node: &NodeInfo) -> Vec<String> {
     blocked.map(line).collect()
 }
 
-/// Formats the bans and interrupted checks as JSON.
-pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
-    let bans = node
-        .bans
-        .iter()
-        .map(|b| json!({ "key": b.key.as_str(), "epoch": b.epoch.0, "node": b.node.as_str(), "what": b.what }));
-    let reported = node.suspicions.heard_bans.iter();
-    let reported = reported.map(|b| json!({ "by": b.by.as_str(), "key": b.key.as_str(), "node": b.node.as_str() }));
-    let interrupted = node.suspicions.interrupted_checks.iter().map(
-        |c| json!({ "key": c.key.as_str(), "node": c.node.as_str(), "times": c.times, "last_at_ms": c.last_at.0 }),
-    );
-    let fields = [
-        ("bans", bans.collect::<Vec<_>>()),
-        ("heard_bans", reported.collect()),
-        ("interrupted_checks", interrupted.collect()),
-    ];
-    fields.into_iter().map(|(name, list)| (name.to_owned(), Value::Array(list))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::node::tests::node;
+    use serde_json::json;
     use tally_client::{ReportedBan, Suspicions};
     use tally_domain::{KeyName, NodeName, UnixMillis};
 
@@ -88,7 +69,7 @@ mod tests {
         );
         assert!(text.contains("1 x with node-2 for key hot, last noticed 2 h ago\n"), "{text}");
         assert!(text.contains("2 x with node-3 for key hot, last noticed 2 h ago; an attack"), "{text}");
-        let document = Value::Object(to_json(&node));
+        let document = json!(node);
         assert_eq!(document["bans"], json!([]));
         assert_eq!(document["heard_bans"], json!([{ "by": "node-2", "key": "hot", "node": "node-3" }]));
         assert_eq!(document["interrupted_checks"][1]["times"], 2);

@@ -1,6 +1,5 @@
 //! A node's workload, the last signature time of each key, and the result of its last reload.
 
-use serde_json::{Value, json};
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::field;
 use tally_client::{KeyUse, NodeInfo, PresignatureStock, WorkInfo};
@@ -39,23 +38,6 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     lines
 }
 
-/// Formats the workload as JSON.
-pub fn to_json(node: &NodeInfo) -> Value {
-    let (work, now) = (&node.work, node.time);
-    let key = |key: &KeyUse| {
-        json!({
-            "name": key.name.as_str(), "state": key.state, "last_signature_ms": key.last_signature.map(|at| at.0),
-            "age_ms": key.last_signature.map(|at| now.0.saturating_sub(at.0)),
-            "presignatures": stock(node, key).ready, "presignatures_wanted": stock(node, key).wanted,
-        })
-    };
-    json!({
-        "calls": work.calls, "queued": work.queued, "requests": work.requests,
-        "keys": work.keys.iter().map(key).collect::<Vec<_>>(),
-        "reload": work.reload.as_ref().map(|(at, fault)| json!({ "at_ms": at.0, "fault": fault })),
-    })
-}
-
 fn stock(node: &NodeInfo, key: &KeyUse) -> PresignatureStock {
     node.presignatures.get(&key.name).copied().unwrap_or_default()
 }
@@ -74,6 +56,7 @@ fn age(now: UnixMillis, then: UnixMillis) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use tally_domain::KeyName;
 
     #[test]
@@ -105,7 +88,7 @@ mod tests {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
         assert!(!text.contains("key-12"));
-        let json = to_json(&node);
+        let json = json!(node)["work"].take();
         assert_eq!((json["keys"].as_array().unwrap().len(), &json["keys"][1]["age_ms"]), (15, &json!(600_000)));
     }
 }

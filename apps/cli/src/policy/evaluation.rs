@@ -1,6 +1,5 @@
 //! Formats a policy decision on a request, and the request's charges to velocity limits.
 
-use serde_json::{Value, json};
 use tally_cli_support::formatting::{remaining_time, units};
 use tally_cli_support::output::field;
 use tally_client::{BucketUsage, EvaluationInfo, LimitChargeInfo};
@@ -101,32 +100,10 @@ fn over_limit_suffix(usage: &BucketUsage, at: UnixMillis) -> String {
     }
 }
 
-/// Formats a charge as JSON. Amounts are in whole units.
-pub fn charge_json(c: &LimitChargeInfo) -> Value {
-    let in_units = |n| units(c.decimals, n);
-    let by = c.by.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect();
-    json!({
-        "limit": c.limit, "by": Value::Object(by), "takes": in_units(c.amount), "max": in_units(c.max), "window_ms": c.window_ms,
-        "counts": c.decimals.is_none(), "taken": c.stands.map(|s| in_units(s.taken)), "left": c.stands.map(|s| in_units(s.left)),
-        "full": c.stands.map(|s| s.full), "room_at_ms": c.stands.and_then(|s| s.room_at).map(|at| at.0),
-    })
-}
-
-/// Formats a decision as JSON.
-pub fn to_json(evaluation: &EvaluationInfo) -> Value {
-    let near: Vec<_> = evaluation.near_misses.iter().map(|(rule, c)| json!({ "rule": rule, "condition": c })).collect();
-    json!({
-        "verdict": evaluation.verdict, "reason": evaluation.reason, "version": evaluation.bundle.version, "digest": evaluation.bundle.digest.to_string(),
-        "facts": evaluation.facts, "rules": evaluation.rules, "near_misses": near, "missing": evaluation.missing,
-        "approvers": evaluation.approvers.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "limits": evaluation.charges.iter().map(charge_json).collect::<Vec<_>>(), "errors": evaluation.errors,
-        "uncounted": evaluation.uncounted,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use tally_domain::Digest;
     use tally_domain::activation::BundleName;
 
@@ -159,7 +136,7 @@ mod tests {
         let first = "payouts-small: context.tx.amount.lessThanOrEqual(decimal(\"1000\"))";
         assert_eq!(near, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
         assert!(text.contains("vendors-day: also applies, but is not evaluated"), "{text}");
-        let json = to_json(&evaluation);
+        let json = json!(evaluation);
         assert_eq!(
             json["near_misses"][1],
             json!({ "rule": "payouts-large", "condition": "context.tx.to in List::\"vendors\"" })
@@ -187,7 +164,7 @@ mod tests {
         let full = BucketUsage { full: true, room_at: Some(now.plus(3_600_000)), ..usage };
         let had = format!("{charged}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
         assert_eq!(charge(&charge_of(Some(full)), UsageTime::Past(now)), had);
-        let json = charge_json(&charge_of(Some(full)));
+        let json = json!(charge_of(Some(full)));
         assert_eq!((&json["takes"], &json["left"], &json["full"]), (&json!("1.5"), &json!("0.5"), &json!(true)));
     }
 }

@@ -1,11 +1,11 @@
 //! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
 //! limit usage at the time, and its current state.
 
-use super::evaluation::{UsageTime, charge, charge_json, fact_lines, reason_lines, to_json as judgement_json};
-use serde_json::{Value, json};
+use super::evaluation::{UsageTime, charge, fact_lines, reason_lines};
+use serde_json::json;
 use tally_cli_support::clock;
 use tally_cli_support::formatting::{remaining_time, utc};
-use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};
@@ -36,15 +36,12 @@ fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMi
     for (node, explained) in explanations {
         lines.extend(node_lines(node, explained, now));
     }
-    let decisions = explanations.iter().flat_map(|(node, e)| e.decisions.iter().map(|d| decision_json(node, d)));
-    let nodes = explanations.iter().map(|(node, e)| {
-        json!({
-            "node": node, "outcome": e.outcome.as_ref().map(outcome_json),
-            "said": e.said.iter().map(approval_json).collect::<Vec<_>>(),
-        })
-    });
+    let decisions = explanations
+        .iter()
+        .flat_map(|(node, e)| e.decisions.iter().map(move |d| merge(json!({ "node": node }), json!(d))));
+    let nodes = explanations.iter().map(|(node, e)| json!({ "node": node, "outcome": e.outcome, "said": e.said }));
     let document = json!({
-        "request_id": id.to_string(), "outcome": outcome.map(outcome_json), "nodes": nodes.collect::<Vec<_>>(),
+        "request_id": id.to_string(), "outcome": outcome, "nodes": nodes.collect::<Vec<_>>(),
         "decisions": decisions.collect::<Vec<_>>(),
     });
     CommandOutput::success(lines.join("\n"), document)
@@ -123,27 +120,6 @@ fn decision_lines(d: &DecisionInfo, with_facts: bool) -> Vec<String> {
 fn approval_line(h: &LoggedApproval) -> String {
     let counts = h.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
     field(&h.verdict, format!("by {} at {}; {counts}", h.person, utc(h.at)))
-}
-
-fn outcome_json(o: &OutcomeInfo) -> Value {
-    json!({
-        "state": o.state, "reason": o.reason, "limit": o.limit, "room_at_ms": o.room_at.map(|at| at.0), "missing": o.missing,
-    })
-}
-
-fn approval_json(h: &LoggedApproval) -> Value {
-    json!({
-        "person": h.person.as_str(), "verdict": h.verdict, "at_ms": h.at.0, "leaf": h.leaf, "bundle": h.bundle.to_string(),
-        "counts": h.void.is_none(), "void": h.void,
-    })
-}
-
-fn decision_json(node: &str, d: &DecisionInfo) -> Value {
-    json!({
-        "node": node, "leaf": d.leaf, "time_ms": d.time.0, "from": d.from, "bundle": d.bundle.to_string(),
-        "verdict": d.verdict, "reason": d.reason, "rule": d.rule, "condition": d.condition, "summary": d.summary,
-        "again": d.again.as_ref().map(judgement_json), "limits": d.limits.iter().map(charge_json).collect::<Vec<_>>(),
-    })
 }
 
 #[cfg(test)]

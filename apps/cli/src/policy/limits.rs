@@ -1,7 +1,7 @@
 //! `tally policy limits`: the usage of each velocity limit, combined from the records of all nodes.
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use tally_cli_support::clock::now;
 use tally_cli_support::formatting::{self, remaining_time};
 use tally_cli_support::output::{CommandOutput, field};
@@ -30,7 +30,7 @@ pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let exit = if is_quorum { Exit::Done } else { Exit::Unavailable };
     let document = json!({
         "voters": quorum.voters, "votes": quorum.votes, "heard": responded, "is_quorum": is_quorum,
-        "limits": limits.iter().map(to_json).collect::<Vec<_>>(),
+        "limits": limits,
     });
     Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
 }
@@ -75,23 +75,6 @@ fn bucket_usage(limit: &LimitInfo, bucket: &BucketInfo, now: UnixMillis) -> Stri
 
 fn units(limit: &LimitInfo, units: u128) -> String {
     formatting::units(limit.decimals, units)
-}
-
-fn to_json(limit: &LimitInfo) -> Value {
-    let fields = |fields: &[(String, String)]| {
-        Value::Object(fields.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect())
-    };
-    let bucket = |bucket: &BucketInfo| {
-        json!({
-            "line": bucket.line.0.to_string(), "by": fields(&bucket.by), "used": units(limit, bucket.used()),
-            "headroom": units(limit, limit.max.saturating_sub(bucket.used())), "is_lower_bound": bucket.more,
-            "next_free_at_ms": bucket.next_free().map(|at| at.0),
-        })
-    };
-    json!({
-        "id": limit.id.as_str(), "max": units(limit, limit.max), "counts": limit.decimals.is_none(),
-        "window_ms": limit.window_ms, "scope": fields(&limit.scope), "lines": limit.lines.iter().map(bucket).collect::<Vec<_>>(),
-    })
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
 
-use crate::freeze::{delivery_lines, names};
+use crate::freeze::delivery_lines;
 use crate::intents::IntentStore;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle::read;
 use tally_cli_support::formatting::utc;
-use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::output::{CommandOutput, Progress, field, merge};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{
     Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
@@ -61,23 +61,11 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
         "vetoed" => Exit::Denied,
         _ => Exit::Other,
     };
-    let mut document = to_json(p);
-    if let Value::Object(members) = &mut document {
-        let blocker = proposed.not_active.as_ref();
-        members.insert(
-            "not_active".into(),
-            blocker.map_or(Value::Null, |blocker| {
-                json!({
-                    "reason": blocker.reason, "votes_needed": blocker.votes_needed, "votes": blocker.votes,
-                    "waits_for": blocker.waits_for, "until_ms": until.map(|end| end.0),
-                })
-            }),
-        );
-        let overtaken = competing.iter().filter(|_| p.state == "active").map(|competitor| competitor.name.version);
-        members.insert("overtakes".into(), overtaken.collect::<Vec<_>>().into());
-        members.insert("acknowledged".into(), names(&proposed.told.acknowledged));
-        members.insert("waiting".into(), names(&proposed.told.waiting));
-    }
+    let until_ms = until.map(|end| end.0);
+    let not_active = proposed.not_active.as_ref().map(|blocker| merge(json!(blocker), json!({ "until_ms": until_ms })));
+    let overtaken: Vec<_> = competing.iter().filter(|_| p.state == "active").map(|other| other.name.version).collect();
+    let document = merge(json!(p), json!({ "not_active": not_active, "overtakes": overtaken }));
+    let document = merge(document, json!(proposed.told));
     CommandOutput::with_exit(exit, lines.join("\n"), document)
 }
 
@@ -121,7 +109,7 @@ fn missing(blocker: &NotActive) -> String {
 pub async fn activate(profile: &ProfileArg, version: u64) -> anyhow::Result<CommandOutput> {
     let activated = profile.client()?.activate(version).await?;
     let lines: Vec<_> = std::iter::once(headline(&activated)).chain(detail_lines(&activated)).collect();
-    Ok(CommandOutput::success(lines.join("\n"), to_json(&activated)))
+    Ok(CommandOutput::success(lines.join("\n"), json!(activated)))
 }
 
 /// `tally policy veto VERSION`
@@ -139,7 +127,7 @@ pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Res
     lines.push(field("request", prepared.intent.request_id()));
     lines.extend(detail_lines(&vetoed.proposal));
     lines.extend(delivery_lines(&vetoed.told));
-    Ok(CommandOutput::success(lines.join("\n"), to_json(&vetoed.proposal)))
+    Ok(CommandOutput::success(lines.join("\n"), json!(vetoed.proposal)))
 }
 
 /// Builds the error that a node returns when asked to activate an unknown version.
@@ -166,8 +154,7 @@ pub async fn history(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         format!("{:>5}  {:<9}  {when}  {}", p.name.version, p.state, p.name.digest)
     };
     let lines: Vec<_> = all.iter().map(line).collect();
-    let listed: Vec<_> = all.iter().map(to_json).collect();
-    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": listed })))
+    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": all })))
 }
 
 /// `tally policy show --active`
@@ -181,11 +168,10 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     for node in node_statuses(&client).await {
         let same = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
         lines.push(field(node.node.as_str(), format!("version {}, {same}", node.bundle_version)));
-        nodes.push(json!({ "node": node.node.as_str(), "version": node.bundle_version, "digest": node.bundle_digest.to_string() }));
+        let digest = node.bundle_digest.to_string();
+        nodes.push(json!({ "node": node.node, "version": node.bundle_version, "digest": digest }));
     }
-    let rules: Vec<_> = active.rules.iter().map(|r| json!({ "id": r.id, "effect": r.effect })).collect();
-    let json = json!({ "digest": active.digest.to_string(), "version": active.version, "not_after_ms": active.not_after.map(|t| t.0),
-            "rules": rules, "nodes": nodes });
+    let json = merge(json!(active), json!({ "nodes": nodes }));
     Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
@@ -224,21 +210,6 @@ fn detail_lines(p: &ProposalInfo) -> Vec<String> {
         field(super::diff::direction_label(&c.direction), format!("{}: {}", place(&c.file, &c.item), c.words))
     }));
     lines
-}
-
-fn to_json(p: &ProposalInfo) -> Value {
-    let changes: Vec<_> = p
-        .changes
-        .iter()
-        .map(|c| json!({ "direction": c.direction, "file": c.file, "item": c.item, "words": c.words }))
-        .collect();
-    json!({
-        "version": p.name.version, "digest": p.name.digest.to_string(),
-        "previous": p.previous.map(|d| d.to_string()), "state": p.state, "tightens": p.tightens,
-        "first_seen_ms": p.first_seen.0, "due_ms": p.due.map(|t| t.0), "activated_ms": p.activated.map(|t| t.0),
-        "vetoed_by": p.vetoed_by.iter().map(NodeName::as_str).collect::<Vec<_>>(),
-        "voted_by": p.voted_by.iter().map(NodeName::as_str).collect::<Vec<_>>(), "changes": changes,
-    })
 }
 
 #[cfg(test)]

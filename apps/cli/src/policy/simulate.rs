@@ -1,6 +1,6 @@
 //! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
-use super::evaluation::{self, UsageTime, charge, charge_json};
+use super::evaluation::{self, UsageTime, charge};
 use crate::risk_provider::RiskProviderArgs;
 use crate::sign::Content;
 use crate::sign::wallet::WalletOptions;
@@ -71,7 +71,7 @@ pub async fn simulate_intent(
     };
     let mut lines = evaluation::lines(&evaluation, UsageTime::Now(clock::now()));
     lines.extend((!evaluation.charges.is_empty()).then(|| LIMITS_NOTE.to_owned()));
-    Ok((exit, lines, evaluation::to_json(&evaluation)))
+    Ok((exit, lines, json!(evaluation)))
 }
 
 /// Encodes a draft for the nodes. A directory is packed without signatures.
@@ -108,10 +108,9 @@ pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::
         counts.skipped
     ));
     lines.extend(counts.assumes.iter().map(|assumed| field("assumes", assumed)));
-    let listed: Vec<_> = changes.iter().map(change_json).collect();
     let json = json!({
         "since_ms": since.0, "requests": counts.requests, "unchanged": counts.unchanged, "tightened": counts.tightened,
-        "loosened": counts.loosened, "otherwise": counts.otherwise, "skipped": counts.skipped, "changes": listed,
+        "loosened": counts.loosened, "otherwise": counts.otherwise, "skipped": counts.skipped, "changes": changes,
         "assumes": counts.assumes,
     });
     Ok(CommandOutput::success(lines.join("\n"), json))
@@ -125,12 +124,4 @@ fn change_lines(c: &ReplayedChange) -> Vec<String> {
     lines.extend(c.limits.iter().map(|limit| field("limit", charge(limit, UsageTime::Past(c.time)))));
     lines.extend(c.missing.iter().map(|option| field("would need", option)));
     lines
-}
-
-fn change_json(c: &ReplayedChange) -> Value {
-    json!({
-        "time_ms": c.time.0, "tenant": c.tenant.as_str(), "request_id": c.request.to_string(), "summary": c.summary,
-        "was": c.was, "was_rule": c.was_rule, "now": c.now, "now_rule": c.now_rule,
-        "limits": c.limits.iter().map(charge_json).collect::<Vec<_>>(), "missing": c.missing,
-    })
 }

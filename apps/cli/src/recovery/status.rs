@@ -1,9 +1,9 @@
 //! `tally recovery status`: prints one block for each node.
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
-use tally_cli_support::output::{CommandOutput, field};
-use tally_client::{BackupItem, BackupsInfo, Client, ClientError, Exit, OldBackup};
+use serde_json::json;
+use tally_cli_support::output::{CommandOutput, field, merge};
+use tally_client::{BackupsInfo, Client, ClientError, Exit};
 use tally_domain::UnixMillis;
 use tally_domain::time::format_duration;
 
@@ -19,14 +19,14 @@ pub async fn run(client: &Client) -> CommandOutput {
     let peers = client.node().await.map(|node| node.peers).unwrap_or_default().into_iter().map(|peer| peer.node);
     let silent: Vec<_> = peers.filter(|peer| reports().all(|backups| backups.node != *peer)).collect();
     let exit = match () {
-        () if !reports().all(is_healthy) => Exit::Other,
+        () if !reports().all(BackupsInfo::is_healthy) => Exit::Other,
         () if reports().count() < responses.len() || !silent.is_empty() => Exit::Unavailable,
         () => Exit::Done,
     };
     let (mut text, nodes): (Vec<_>, Vec<_>) = responses
         .iter()
         .map(|(endpoint, response)| match response {
-            Ok(backups) => (block(backups), document(endpoint, backups)),
+            Ok(backups) => (block(backups), merge(json!({ "endpoint": endpoint, "up": true }), json!(backups))),
             Err(error) => (
                 format!("{endpoint} did not report its backup status\n{}", field("reason", error)),
                 json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
@@ -52,14 +52,9 @@ pub async fn run(client: &Client) -> CommandOutput {
     )
 }
 
-fn is_healthy(b: &BackupsInfo) -> bool {
-    let drill = b.drill.as_ref().is_none_or(|(outcome, _)| outcome == "passed");
-    b.missing_count == 0 && b.faults.is_empty() && b.same_key_peers.is_empty() && drill
-}
-
 fn block(b: &BackupsInfo) -> String {
     let ago = |at: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
-    let verdict = if is_healthy(b) { "" } else { " UNHEALTHY" };
+    let verdict = if b.is_healthy() { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
         "{}{verdict}: {} to back up, {} missing, {} old",
         b.node, b.item_count, b.missing_count, b.old_count
@@ -99,23 +94,4 @@ fn block(b: &BackupsInfo) -> String {
     let more = b.item_count.saturating_add(b.old_count).saturating_sub((b.items.len() + b.old.len()) as u64);
     lines.extend((more > 0).then(|| field("", format!("and {more} more"))));
     lines.join("\n")
-}
-
-fn document(endpoint: &str, b: &BackupsInfo) -> Value {
-    let item = |i: &BackupItem| {
-        let made = i.made.map(|at| at.0);
-        json!({ "kind": i.kind, "name": i.name, "version": i.version, "state": i.state, "why": i.why, "made_ms": made })
-    };
-    let old = |o: &OldBackup| {
-        let sha256 = o.digest.to_string();
-        json!({ "file": o.file, "sha256": sha256, "made_ms": o.made.0, "why": o.why, "keep": o.keep })
-    };
-    json!({
-        "endpoint": endpoint, "up": true, "node": b.node, "well": is_healthy(b), "time_ms": b.time.0,
-        "recovery_key": b.recovery_key.map(|key| key.to_string()), "same_key_peers": b.same_key_peers,
-        "faults": b.faults, "item_count": b.item_count, "missing_count": b.missing_count, "old_count": b.old_count,
-        "items": b.items.iter().map(item).collect::<Vec<_>>(), "old": b.old.iter().map(old).collect::<Vec<_>>(),
-        "drill": b.drill.as_ref().map(|(outcome, at)| json!({ "outcome": outcome, "started_ms": at.0 })),
-        "drill_passed_ms": b.drill_passed.map(|at| at.0),
-    })
 }

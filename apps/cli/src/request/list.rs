@@ -1,10 +1,10 @@
 //! `tally request list`: the newest requests, or those that a filter finds.
 
-use super::{line, to_json_with};
+use super::{line, to_json};
 use serde_json::{Value, json};
 use tally_cli_support::clock::now;
 use tally_cli_support::formatting::utc;
-use tally_cli_support::output::{CommandOutput, Printer, UsageError};
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, merge};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
 use tally_domain::UnixMillis;
 use tally_domain::time::parse_duration;
@@ -119,9 +119,9 @@ impl List {
         requests.truncate(limit);
         let lines: Vec<_> = requests.iter().map(|(request, details)| detail_line(request, details.as_ref())).collect();
         let text = if lines.is_empty() { "no requests".into() } else { lines.join("\n") };
-        let listed = requests
-            .iter()
-            .map(|(request, details)| to_json_with(request, json!({ "details": details.as_ref().map(to_json) })));
+        let listed = requests.iter().map(|(request, details)| {
+            merge(to_json(request), json!({ "details": details.as_ref().map(details_json) }))
+        });
         Ok(CommandOutput::success(text, json!({ "requests": listed.collect::<Vec<_>>() })))
     }
 
@@ -172,7 +172,7 @@ fn detail_line(request: &RequestInfo, details: Option<&RequestDetails>) -> Strin
     format!("{}  {}", line(request), parts.join("  ").replace(char::is_control, " "))
 }
 
-fn to_json(details: &RequestDetails) -> Value {
+fn details_json(details: &RequestDetails) -> Value {
     let RequestDetails { state, rule, reason, note, transaction, payment_count, payments } = details;
     let payments = payments
         .iter()

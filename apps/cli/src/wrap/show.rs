@@ -56,7 +56,7 @@ pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrap_result: &Unwra
 /// A new KEK.
 pub fn created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
     let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.kek));
-    let document = with_verdict(to_json(&created.kek), intent, &created.rule);
+    let document = with_verdict(json!(created.kek), intent, &created.rule);
     CommandOutput::success(text, document)
 }
 
@@ -68,7 +68,7 @@ pub fn changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> Co
         field("KEK", kek),
         field("version", state(&changed.version)),
     ];
-    let mut document = json!({ "kek": kek.as_str(), "version": version(&changed.version) });
+    let mut document = json!({ "kek": kek.as_str(), "version": changed.version });
     // The response to a change does not include the wrap count.
     if let Some(Value::Object(members)) = document.get_mut("version") {
         members.remove("wraps");
@@ -84,13 +84,13 @@ pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Co
         field("destroyed", format!("{}, unless the node requires a longer delay (24 hours by default)", utc(at))),
         field("wrapped", format!("{} items, which could not be unwrapped afterwards", v.wraps)),
     ];
-    let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": version(v), "destroy_at": utc(at) });
+    let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": v, "destroy_at": utc(at) });
     CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Shows one KEK.
 pub fn kek(k: &KekInfo) -> CommandOutput {
-    CommandOutput::success(record(k), to_json(k))
+    CommandOutput::success(record(k), json!(k))
 }
 
 /// Lists KEKs, one per line.
@@ -102,7 +102,7 @@ pub fn list(keks: &[KekInfo]) -> CommandOutput {
     };
     let lines: Vec<_> = keks.iter().map(line).collect();
     let text = if lines.is_empty() { "no KEKs".into() } else { lines.join("\n") };
-    CommandOutput::success(text, json!({ "keks": keks.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "keks": keks }))
 }
 
 fn record(k: &KekInfo) -> String {
@@ -119,20 +119,6 @@ fn line(v: &KekVersionInfo) -> String {
 fn state(v: &KekVersionInfo) -> String {
     let at = v.destroy_at.map(|at| format!(" at {}", utc(at))).unwrap_or_default();
     format!("{} {}{at}, check value {}, created {}", v.number, v.state, v.check_value, utc(v.made_at))
-}
-
-fn to_json(k: &KekInfo) -> Value {
-    json!({
-        "kek": k.name.as_str(), "home": k.home.as_str(), "state": k.state,
-        "versions": k.versions.iter().map(version).collect::<Vec<_>>(),
-    })
-}
-
-fn version(v: &KekVersionInfo) -> Value {
-    json!({
-        "number": v.number.0, "state": v.state, "id": hex::encode(v.id), "check_value": v.check_value,
-        "made_at": utc(v.made_at), "destroy_at": v.destroy_at.map(utc), "wraps": v.wraps, "replicable": v.replicable,
-    })
 }
 
 fn permitted(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Vec<String> {

@@ -4,7 +4,7 @@ use crate::clock::now;
 use crate::formatting::{remaining_time, utc};
 use crate::output::{CommandOutput, Printer, field};
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use tally_client::{ApprovalInfo, Client, PathInfo, PendingInfo};
 use tally_domain::UnixMillis;
@@ -52,8 +52,7 @@ fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOu
     if omitted > 0 {
         lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
     }
-    let requests: Vec<_> = listed.iter().map(to_json).collect();
-    CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
+    CommandOutput::success(lines.join("\n"), json!({ "requests": listed, "left_out": omitted }))
 }
 
 async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingInfo>> {
@@ -161,30 +160,6 @@ pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
 /// Formats the approvers' decisions.
 pub fn decision_lines(decisions: &[ApprovalInfo]) -> Vec<String> {
     decisions.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
-}
-
-/// Returns the approvers' decisions as JSON.
-pub fn decisions_json(decisions: &[ApprovalInfo]) -> Value {
-    let one = |s: &ApprovalInfo| json!({ "person": s.person.as_str(), "verdict": s.verdict, "at": utc(s.at) });
-    decisions.iter().map(one).collect()
-}
-
-/// Returns a pending request as JSON.
-pub fn to_json(p: &PendingInfo) -> Value {
-    let quorums = |all: &[(String, u32)]| -> Value {
-        all.iter().map(|(group, count)| json!({ "group": group, "persons": count })).collect()
-    };
-    let path = |p: &PathInfo| json!({ "rule": p.rule, "needed": quorums(&p.needed), "missing": quorums(&p.missing) });
-    let needs: Vec<Value> = p.needs.iter().map(|paths| paths.iter().map(path).collect()).collect();
-    json!({
-        "request_id": p.request_id.to_string(), "tenant": p.tenant.as_str(), "client": p.client.as_str(),
-        "key": p.key.as_str(), "state": p.state, "reason": p.reason,
-        "limit": p.limit, "room_at_ms": p.room_at.map(|at| at.0), "summary": p.summary,
-        "summary_digest": p.summary_digest.to_string(), "intent_digest": p.intent_digest.to_string(),
-        "bundle": p.bundle.to_string(), "owner": p.owner.as_str(), "expires_at": utc(p.expires_at),
-        "expires_at_ms": p.expires_at.0, "needs": needs, "said": decisions_json(&p.said),
-        "approvers": p.approvers.iter().map(|(approver, _)| approver.as_str()).collect::<Vec<_>>(),
-    })
 }
 
 #[cfg(test)]
