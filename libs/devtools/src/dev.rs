@@ -1,5 +1,6 @@
 //! `tally dev`: a development cluster on one machine. Each node has its own directory, software HSM and log.
 
+pub mod builder;
 pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod files;

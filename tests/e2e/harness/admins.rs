@@ -6,6 +6,7 @@ use crate::signing::export_logs;
 use std::path::Path;
 use tally_audit::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, Proposed};
+use tally_devtools::dev::builder;
 use tally_domain::activation::BundleName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::{Digest, UnixMillis};
@@ -74,9 +75,8 @@ impl TestBundle {
         let text = String::from_utf8(files[file].clone()).unwrap();
         assert!(text.contains(from), "{file} has no {from}");
         files.insert(file.into(), text.replace(from, to).into_bytes());
-        let mut envelope = SignedBundle::pack(&files, Some(&self.bundle), validity(valid_ms)).unwrap();
-        signers.iter().for_each(|seed| envelope.sign(&admin(*seed)));
-        Self::of(envelope)
+        let keys: Vec<_> = signers.iter().copied().map(admin).collect();
+        Self::of(builder::sign_bundle(&files, Some(&self.bundle), valid_ms, &keys).unwrap())
     }
 }
 
@@ -85,7 +85,7 @@ pub fn validity(ms: u64) -> Validity {
     Validity { not_before, not_after: not_before.plus(ms) }
 }
 
-/// A restrictive policy edit. `LOOSER` is a permissive one.
+/// A restrictive policy edit. `PERMISSIVE` is a permissive one.
 pub const RESTRICTIVE: (&str, &str, &str) = (
     "policy.cedar",
     "@id(\"raw\")",
@@ -117,12 +117,10 @@ pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> TestBundle {
     }
     let mut roster = "admins_needed = 2\n".to_owned() + &String::from_utf8(files["roster.toml"].clone()).unwrap();
     for (name, seed) in [("alice", ALICE), ("bob", BOB), ("carol", CAROL)] {
-        roster += &format!("[[admin]]\nname = \"{name}\"\nkeys = [\"{}\"]\n", admin(seed).verifying_key());
+        roster += &builder::admin_entry(name, &admin(seed).verifying_key().to_string());
     }
     files.insert("roster.toml".into(), roster.into_bytes());
-    let mut envelope = SignedBundle::pack(&files, None, validity(valid_ms)).unwrap();
-    [ALICE, BOB].iter().for_each(|seed| envelope.sign(&admin(*seed)));
-    let first = TestBundle::of(envelope);
+    let first = TestBundle::of(builder::sign_bundle(&files, None, valid_ms, &[ALICE, BOB].map(admin)).unwrap());
     std::fs::write(cluster.dir.path().join("first.bundle"), first.bytes()).unwrap();
     for node in &cluster.nodes {
         pin(&node.dir.join("node.toml"), &first);
@@ -132,11 +130,8 @@ pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> TestBundle {
 
 pub(super) fn pin(config: &Path, first: &TestBundle) {
     let text = std::fs::read_to_string(config).unwrap().replace("bundle_dir = \"../policy\"\n", "");
-    let policy = format!(
-        "[policy]\npinned = \"sha256:{}\"\nbundle = \"../first.bundle\"\ndelay_max = \"{DELAY_S}s\"\n",
-        first.digest()
-    );
-    std::fs::write(config, text + &policy).unwrap();
+    let policy = builder::policy_section(first.digest(), "../first.bundle");
+    std::fs::write(config, format!("{text}{policy}delay_max = \"{DELAY_S}s\"\n")).unwrap();
 }
 
 /// Sets the time lock of the permissive bundles that the nodes first see after their next start.

@@ -5,11 +5,12 @@ use super::programs;
 use super::wait::{wait_blocking, wait_until};
 use super::{approvers, ports};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tally_client::{Client, Profile};
-use tally_domain::dsse::SigningKey;
+use tally_devtools::dev::builder::{self, ALL_GROUPS, NodeEntry, TLS_SECTION};
+use tally_domain::dsse::{SigningKey, VerifyingKey};
+use tally_domain::roster::NodeRole;
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_node::timings::TEST_TIMINGS;
 use tempfile::TempDir;
@@ -130,7 +131,7 @@ impl Cluster {
         Self::prepare_with_program(&programs::path("tallyd"), spec)
     }
 
-    /// Like `prepare_as`, with nodes that run `program`.
+    /// Like `prepare_with`, with nodes that run `program`.
     pub fn prepare_with_program(program: &Path, spec: ClusterSpec<'_>) -> Self {
         let dir = TempDir::new().unwrap();
         let authority = Authority::new();
@@ -159,7 +160,7 @@ impl Cluster {
         std::fs::create_dir(root.join("policy")).unwrap();
         std::fs::create_dir(root.join("policy/lists")).unwrap();
         self.nodes.iter().for_each(|n| n.write_config());
-        let identities: Vec<String> = self.nodes.iter().map(NodeProcess::init_identity).collect();
+        let identities: Vec<_> = self.nodes.iter().map(NodeProcess::init_identity).collect();
         std::fs::write(root.join("policy/bundle.toml"), "version = 1\n").unwrap();
         std::fs::write(root.join("policy/policy.cedar"), include_str!("policy.cedar")).unwrap();
         std::fs::write(root.join("policy/groups.toml"), approvers::groups()).unwrap();
@@ -172,19 +173,16 @@ impl Cluster {
         self.clients.iter().for_each(|(id, c)| self.write_client(id, c));
     }
 
-    fn roster(&self, identities: &[String]) -> String {
+    fn roster(&self, identities: &[VerifyingKey]) -> String {
         let mut text = format!("cluster = \"{CLUSTER}\"\n");
         for (n, identity) in self.nodes.iter().zip(identities) {
-            let (name, role, port, spki) = (&n.name, n.role, n.port, &n.tls.spki);
-            write!(
-                text,
-                "[[node]]\nname = \"{name}\"\nrole = \"{role}\"\naddress = \"127.0.0.1:{port}\"\n\
-                 identity = \"{identity}\"\ntls_spki_sha256 = \"{spki}\"\n"
-            )
-            .unwrap();
+            let (name, role, spki_sha256) = (n.name.clone(), NodeRole::parse(n.role).unwrap(), n.tls.spki.clone());
+            let entry =
+                NodeEntry { name, role, address: n.listen_address(), identity: identity.to_string(), spki_sha256 };
+            text += &entry.to_toml();
         }
         for (id, c) in &self.clients {
-            let groups = if id == "reader" { "[]" } else { r#"["payouts", "operators", "auditors"]"# };
+            let groups = if id == "reader" { "[]" } else { ALL_GROUPS };
             text += &client_entry(id, c, TENANT, groups);
         }
         text
@@ -196,12 +194,8 @@ impl Cluster {
         client.tls.write(&dir, "client");
         let seed: String = client.seed.iter().map(|b| format!("{b:02x}")).collect();
         write_secret(&dir.join("intent.key"), format!("{}:{seed}\n", client.kind).as_bytes());
-        let endpoints: Vec<String> = self.nodes.iter().map(|n| format!("\"https://127.0.0.1:{}\"", n.port)).collect();
-        let profile = format!(
-            "tenant = \"{TENANT}\"\nclient = \"{id}\"\ncluster = \"{CLUSTER}\"\nendpoints = [{}]\n\
-             ca = \"../ca.pem\"\ncert = \"client.pem\"\nkey = \"client.key\"\nintent_key = \"intent.key\"\n",
-            endpoints.join(", ")
-        );
+        let addresses: Vec<_> = self.nodes.iter().map(NodeProcess::listen_address).collect();
+        let profile = tally_cli_support::profile::to_toml([TENANT, id, CLUSTER], &addresses, "../ca.pem");
         std::fs::write(dir.join("profile.toml"), profile).unwrap();
     }
 
@@ -382,6 +376,10 @@ impl NodeProcess {
         Self { name: name.into(), role: "signer", port: 0, dir, tls, hsm, program, child: None }
     }
 
+    pub(super) fn listen_address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+
     pub(super) fn write_config(&self) {
         self.tls.write(&self.dir, "node");
         let (name, port, hsm) = (&self.name, self.port, &self.hsm);
@@ -389,14 +387,10 @@ impl NodeProcess {
         let signing = if self.program == programs::path("tallyd") { NO_PRESIGNATURES } else { "" };
         let config = format!(
             "cluster = \"{CLUSTER}\"\nname = \"{name}\"\nlisten = \"127.0.0.1:{port}\"\ndata_dir = \"data\"\n\
-             mode = \"development\"\nbundle_dir = \"../policy\"\n[tls]\nca = \"../ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n\
-             [hsm]\nmodule = \"{}\"\ntoken_label = \"{}\"\ntoken_serial = \"{}\"\npin_file = \"{}\"\n\
+             mode = \"development\"\nbundle_dir = \"../policy\"\n{TLS_SECTION}{}\
              env = {{ {} = \"{}\" }}\n{signing}[log]\nlevel = \"info\"\n\
              [wrap]\ndestroy_delay_min = \"1s\"\n[metrics]\nlisten = \"127.0.0.1:0\"\n",
-            hsm.module.display(),
-            hsm.label,
-            hsm.serial,
-            hsm.pin_file.display(),
+            builder::hsm_section(&hsm.module, &hsm.label, &hsm.serial, &hsm.pin_file),
             hsm.env.0,
             hsm.env.1.display(),
         );
@@ -409,11 +403,8 @@ impl NodeProcess {
         command
     }
 
-    pub(super) fn init_identity(&self) -> String {
-        let output = self.tallyd().arg("--init").output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let text = String::from_utf8(output.stdout).unwrap();
-        text.split('"').nth(3).unwrap().to_owned()
+    pub(super) fn init_identity(&self) -> VerifyingKey {
+        tally_cli_support::programs::identity(&self.program, &self.dir.join("node.toml")).unwrap()
     }
 }
 
@@ -427,11 +418,7 @@ impl Drop for NodeProcess {
 }
 
 fn client_entry(id: &str, client: &TestClient, tenant: &str, groups: &str) -> String {
-    let (key, spki) = (client.intent_key().verifying_key(), &client.tls.spki);
-    format!(
-        "[[client]]\nid = \"{id}\"\ntenant = \"{tenant}\"\nintent_key = \"{key}\"\n\
-         tls_spki_sha256 = [\"{spki}\"]\ngroups = {groups}\n"
-    )
+    builder::client_entry(id, tenant, &client.intent_key().verifying_key().to_string(), &client.tls.spki, groups)
 }
 
 pub(super) fn node(root: &Path, authority: &Authority, i: usize, role: &'static str, program: &Path) -> NodeProcess {

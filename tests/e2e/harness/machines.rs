@@ -3,11 +3,11 @@
 use super::admins::{self, ALICE, BOB, TestBundle};
 use super::approvers::poll_request;
 use super::cluster::{self, Cluster};
-use tally_domain::dsse::VerifyingKey;
+use tally_devtools::dev::builder;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{KeyName, NodeName};
-use tally_policy::{Files, SignedBundle, VALIDITY_MAX_MS, with_nodes};
+use tally_policy::{Files, VALIDITY_MAX_MS, with_nodes};
 
 impl TestBundle {
     /// A successor with these nodes, signed by enough admins.
@@ -43,9 +43,8 @@ impl TestBundle {
     }
 
     fn followed_by(&self, files: &Files) -> Self {
-        let mut envelope = SignedBundle::pack(files, Some(&self.bundle), admins::validity(VALIDITY_MAX_MS)).unwrap();
-        [ALICE, BOB].iter().for_each(|seed| envelope.sign(&admins::admin(*seed)));
-        Self::of(envelope)
+        let keys = [ALICE, BOB].map(admins::admin);
+        Self::of(builder::sign_bundle(files, Some(&self.bundle), VALIDITY_MAX_MS, &keys).unwrap())
     }
 
     /// The roster's nodes, with `node` replacing any node of the same name.
@@ -104,10 +103,9 @@ impl Cluster {
             None => self.add_client_endpoint(new.port),
         }
         new.write_config();
-        let identity = VerifyingKey::parse(&new.init_identity()).unwrap();
+        let identity = new.init_identity();
         let voter = RosterNode::voter(NodeName::parse(&new.name).unwrap(), NodeRole::parse(role).unwrap(), identity);
-        let entry =
-            RosterNode { address: format!("127.0.0.1:{}", new.port), tls_spki_sha256: new.tls.spki.clone(), ..voter };
+        let entry = RosterNode { address: new.listen_address(), tls_spki_sha256: new.tls.spki.clone(), ..voter };
         self.nodes.insert(i, new);
         entry
     }

@@ -1,11 +1,11 @@
 //! The text files of a development cluster.
 
+use super::builder::{self, ALL_GROUPS, NodeEntry, TLS_SECTION};
 use alloy_primitives::U256;
 use std::fmt::Write as _;
 use std::path::Path;
 use tally_chains::{erc20_transfer_input, parse_evm_address};
 use tally_domain::facts::Amount;
-use tally_domain::roster::NodeRole;
 
 pub use tally_cli_support::disk::Mode;
 
@@ -164,52 +164,21 @@ pub fn groups(keys: &[String]) -> String {
     text
 }
 
-/// The details of a node that go into the roster.
-pub struct NodeEntry {
-    /// `node-1`
-    pub name: String,
-    /// Signer or witness.
-    pub role: NodeRole,
-    /// `127.0.0.1:7101`
-    pub address: String,
-    /// `ed25519:<hex>`
-    pub identity: String,
-    /// The hash of the public key in the node's TLS certificate.
-    pub spki_sha256: String,
-}
-
 /// The admins. Any two of them can sign a bundle.
 pub const ADMINS: [&str; 3] = ["alice", "bob", "carol"];
 
 /// `roster.toml`; `admins` are the public keys of [`ADMINS`].
 pub fn roster(nodes: &[NodeEntry], intent_key: &str, client_spki_sha256: &str, admins: &[String]) -> String {
-    let mut text = format!("cluster = \"{CLUSTER}\"\nadmins_needed = 2\n");
-    for node in nodes {
-        // Writing to a String cannot fail.
-        let _ = write!(
-            text,
-            "\n[[node]]\nname = \"{}\"\nrole = \"{}\"\naddress = \"{}\"\nidentity = \"{}\"\ntls_spki_sha256 = \"{}\"\n",
-            node.name,
-            node.role.as_str(),
-            node.address,
-            node.identity,
-            node.spki_sha256
-        );
-    }
-    let _ = write!(
-        text,
-        "\n[[client]]\nid = \"{CLIENT}\"\ntenant = \"{TENANT}\"\nintent_key = \"{intent_key}\"\n\
-         tls_spki_sha256 = [\"{client_spki_sha256}\"]\ngroups = [\"payouts\", \"operators\", \"auditors\"]\n"
-    );
-    for (name, key) in ADMINS.iter().zip(admins) {
-        let _ = write!(text, "\n[[admin]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
-    }
-    text
+    let mut parts = vec![format!("cluster = \"{CLUSTER}\"\nadmins_needed = 2\n")];
+    parts.extend(nodes.iter().map(NodeEntry::to_toml));
+    parts.push(builder::client_entry(CLIENT, TENANT, intent_key, client_spki_sha256, ALL_GROUPS));
+    parts.extend(ADMINS.iter().zip(admins).map(|(name, key)| builder::admin_entry(name, key)));
+    parts.join("\n")
 }
 
-/// `node.toml`; `module` is the PKCS#11 module, TOML-quoted here because it is a path of this machine.
+/// `node.toml`; `module` is the PKCS#11 module.
 pub fn node(name: &str, address: &str, module: &Path, serial: &str) -> String {
-    let module = toml::Value::String(module.display().to_string());
+    let hsm = builder::hsm_section(module, &format!("tally-{name}"), serial, Path::new("pin"));
     format!(
         r#"cluster = "{CLUSTER}"
 name = "{name}"
@@ -217,17 +186,8 @@ mode = "development"
 listen = "{address}"
 data_dir = "data"
 
-[tls]
-ca = "../ca.pem"
-cert = "node.pem"
-key = "node.key"
-
-[hsm]
-module = {module}
-token_label = "tally-{name}"
-token_serial = "{serial}"
-pin_file = "pin"
-workers = 2
+{TLS_SECTION}
+{hsm}workers = 2
 env = {{ SOFTHSM2_CONF = "softhsm2.conf" }}
 
 [recovery]
@@ -239,11 +199,6 @@ format = "text"
 level = "info"
 "#
     )
-}
-
-/// The section appended to `node.toml` once there is a policy.
-pub fn policy_section(digest: &str, file: &str) -> String {
-    format!("\n[policy]\npinned = \"sha256:{digest}\"\nbundle = \"{file}\"\n")
 }
 
 /// `profile.toml`
@@ -281,6 +236,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
     use tally_chains::decode;
+    use tally_domain::roster::NodeRole;
     use tally_domain::{ClientId, KeyName, PayloadKind, Scheme, UnixMillis};
     use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
 

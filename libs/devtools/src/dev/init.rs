@@ -1,6 +1,7 @@
 //! `tally dev init`: everything that a cluster on this machine needs, in one directory.
 
-use super::files::{self, Mode, NodeEntry};
+use super::builder::{self, NodeEntry};
+use super::files::{self, Mode};
 use super::{cluster, console, recovery, softhsm};
 use anyhow::Context as _;
 use serde_json::json;
@@ -8,7 +9,6 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use tally_cli_support::authority::{Authority, DAYS_MAX, Subject};
 use tally_cli_support::bundle;
-use tally_cli_support::clock::now;
 use tally_cli_support::disk::make_dir;
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::keyfile::{self, Scheme};
@@ -17,7 +17,7 @@ use tally_cli_support::pem;
 use tally_cli_support::programs::identity;
 use tally_domain::dsse::SigningKey;
 use tally_domain::roster::NodeRole;
-use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
+use tally_policy::VALIDITY_MAX_MS;
 
 /// The default port of the first node.
 pub const BASE_PORT: u16 = 7101;
@@ -163,17 +163,14 @@ fn public(keys: &[SigningKey]) -> Vec<String> {
 
 /// Packs the policy, signs it as the first two admins, and pins it as every node's initial bundle.
 fn pin(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result<()> {
-    let not_before = now();
-    let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
-    let mut signed = SignedBundle::pack(&bundle::files(&dir.join("policy"))?, None, validity)?;
-    admins.iter().take(2).for_each(|admin| signed.sign(admin));
+    let policy = bundle::files(&dir.join("policy"))?;
+    let signed = builder::sign_bundle(&policy, None, VALIDITY_MAX_MS, admins.iter().take(2))?;
+    let pinned = builder::policy_section(signed.digest(), "../policy.bundle");
     tally_cli_support::disk::create(&dir.join("policy.bundle"), signed.to_bytes(), Mode::Public)?;
     for node in nodes {
         let config = dir.join(&node.name).join("node.toml");
         let file = std::fs::OpenOptions::new().append(true).open(&config);
-        let added = file.and_then(|mut f| {
-            f.write_all(files::policy_section(&signed.digest().to_string(), "../policy.bundle").as_bytes())
-        });
+        let added = file.and_then(|mut file| write!(file, "\n{pinned}"));
         added.with_context(|| format!("cannot write {}", config.display()))?;
     }
     Ok(())

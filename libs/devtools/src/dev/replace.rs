@@ -3,7 +3,7 @@
 
 use super::cluster::Cluster;
 use super::files::{self, Mode};
-use super::{init, pids, softhsm};
+use super::{builder, init, pids, softhsm};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use tally_cli_support::authority::Authority;
 use tally_cli_support::bundle::membership;
 use tally_cli_support::bundle::read::{self, LoadedBundle};
-use tally_cli_support::clock::now;
 use tally_cli_support::formatting::shell_quote;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_cli_support::programs::identity;
@@ -22,7 +21,7 @@ use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::quorum::{NodeAssignment, survives_a_loss};
 use tally_domain::roster::RosterNode;
-use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
+use tally_policy::{SignedBundle, VALIDITY_MAX_MS};
 
 /// Timeout for the votes, and for the new machine's state sync. Each takes a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -148,8 +147,8 @@ impl Replacement {
         let signed =
             self.sign(&RosterNode { identity, tls_spki_sha256: tls, next_tls_spki_sha256: None, ..self.old.clone() })?;
         disk::create(&folder.join("first.bundle"), signed.to_bytes(), Mode::Public)?;
-        let pinned = files::policy_section(&signed.digest().to_string(), "first.bundle");
-        disk::replace(&config, std::fs::read_to_string(&config)? + &pinned)?;
+        let pinned = builder::policy_section(signed.digest(), "first.bundle");
+        disk::replace(&config, std::fs::read_to_string(&config)? + "\n" + &pinned)?;
         report(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
 
         for (other, _) in &self.others {
@@ -188,11 +187,7 @@ impl Replacement {
         let remaining = self.active.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
         let all: Vec<_> = remaining.chain([new]).cloned().collect();
         let files = membership::edit_files(self.active.files.clone(), self.version, &all, None, &[])?;
-        let not_before = now();
-        let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
-        let mut signed = SignedBundle::pack(&files, Some(&self.active.bundle), validity)?;
-        self.admins.iter().for_each(|admin| signed.sign(admin));
-        Ok(signed)
+        builder::sign_bundle(&files, Some(&self.active.bundle), VALIDITY_MAX_MS, &self.admins)
     }
 }
 
