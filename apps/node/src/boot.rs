@@ -13,6 +13,7 @@ mod serve;
 mod startup_bundle;
 mod store;
 pub mod store_move;
+mod supervisor;
 
 pub use bundle_dir::load_bundle;
 pub use check::check_config;

@@ -11,6 +11,7 @@ use crate::boot::follow;
 use crate::boot::log_check::UnverifiedLog;
 use crate::boot::reload;
 use crate::boot::store::{WritableStore, needs_restart};
+use crate::boot::supervisor::{Supervisor, TaskCrashed};
 use crate::bundle;
 use crate::config::Config;
 use crate::console;
@@ -49,6 +50,7 @@ use tally_domain::ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::transport::Server;
 use tower::util::MapRequestLayer;
@@ -175,22 +177,10 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
     open.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
-    let background = [
-        tokio::spawn(run_state_sync(node.clone(), health)).abort_handle(),
-        tokio::spawn(run_housekeeping(node.clone())).abort_handle(),
-        tokio::spawn(vault::run_maintenance(node.clone())).abort_handle(),
-        tokio::spawn(key::shares::cleanup::maintain(node.clone())).abort_handle(),
-        tokio::spawn(shares::maintain(node.clone())).abort_handle(),
-        tokio::spawn(backup::maintain(node.clone())).abort_handle(),
-        tokio::spawn(hsm_backup::maintain(node.clone())).abort_handle(),
-        tokio::spawn(key::erase::maintain(node.clone())).abort_handle(),
-        tokio::spawn(presign::maintain(node.clone())).abort_handle(),
-        tokio::spawn(activity::maintain(node.clone())).abort_handle(),
-    ];
+    let background = start_background_tasks(&node, health);
     let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, slots))));
     let log = tokio::spawn(verify_log(node.clone(), unverified));
-    server.await.context("the server crashed")?.context("the server failed")?;
-    background.iter().for_each(|task| task.abort());
+    let crashed = supervise(server, background).await?;
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }
@@ -199,7 +189,48 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         tracing::warn!(%refusal, "cannot sign the final audit log checkpoint");
     }
     tracing::info!("stopped");
+    if let Some(crashed) = crashed {
+        return Err(crashed.into());
+    }
     if log.is_finished() { log.await.context("the audit log verification task crashed")? } else { Ok(()) }
+}
+
+fn start_background_tasks(node: &Arc<Node>, health: tonic_health::server::HealthReporter) -> Supervisor {
+    let mut tasks = Supervisor::default();
+    tasks.spawn("state sync", run_state_sync(node.clone(), health));
+    tasks.spawn("housekeeping", run_housekeeping(node.clone()));
+    tasks.spawn("vault maintenance", vault::run_maintenance(node.clone()));
+    tasks.spawn("epoch cleanup", key::shares::cleanup::maintain(node.clone()));
+    tasks.spawn("share monitoring", shares::maintain(node.clone()));
+    tasks.spawn("backup", backup::maintain(node.clone()));
+    tasks.spawn("HSM key backup", hsm_backup::maintain(node.clone()));
+    tasks.spawn("key erasure", key::erase::maintain(node.clone()));
+    tasks.spawn("presigning", presign::maintain(node.clone()));
+    tasks.spawn("search index", activity::maintain(node.clone()));
+    tasks
+}
+
+/// Waits until the server has stopped, and then aborts the background tasks. A task's crash stops the server.
+async fn supervise(
+    mut server: JoinHandle<Result<(), tonic::transport::Error>>,
+    mut background: Supervisor,
+) -> anyhow::Result<Option<TaskCrashed>> {
+    let (served, crashed) = tokio::select! {
+        served = &mut server => (served, None),
+        error = background.crashed() => {
+            tracing::error!(%error, "stopping the node");
+            begin_shutdown()?;
+            (server.await, Some(error))
+        }
+    };
+    served.context("the server crashed")?.context("the server failed")?;
+    Ok(crashed)
+}
+
+/// Sends this process the signal that an operator would use, because open streams listen for it too.
+fn begin_shutdown() -> anyhow::Result<()> {
+    use rustix::process::{Signal, getpid, kill_process};
+    kill_process(getpid(), Signal::TERM).context("cannot stop")
 }
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.
@@ -208,13 +239,12 @@ async fn run_state_sync(node: Arc<Node>, health: tonic_health::server::HealthRep
     api::health::report(&node, &health).await;
 }
 
-/// Checks the older part of the log. If it was changed, stops the node with the signal that an operator would use.
+/// Checks the older part of the log. If it was changed, stops the node.
 async fn verify_log(node: Arc<Node>, unverified: UnverifiedLog) -> anyhow::Result<()> {
     let result = unverified.verify(node).await;
     if let Err(error) = &result {
         tracing::error!(%error, "stopping the node");
-        use rustix::process::{Signal, getpid, kill_process};
-        kill_process(getpid(), Signal::TERM).context("cannot stop")?;
+        begin_shutdown()?;
     }
     result
 }
