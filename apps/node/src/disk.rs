@@ -5,7 +5,7 @@ pub mod failpoint;
 
 use crate::node::Node;
 use crate::node::buckets::BatchReservations;
-use crate::node::replicas::Replication;
+use crate::node::replicas::{ForwardToOwner, Replication};
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
@@ -30,7 +30,7 @@ impl From<CommitError> for Refusal {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Recovering => Reason::Recovering.into(),
-            CommitError::NotTaken => Reason::Storage.into(),
+            CommitError::NotTaken => ForwardToOwner.into(),
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
                 match refusal.reason {

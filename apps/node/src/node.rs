@@ -61,7 +61,7 @@ use last_written::LastWritten;
 use logged_decisions::LoggedDecisions;
 use named_buckets::NamedBuckets;
 use reload::LastReload;
-use replicas::Replication;
+use replicas::{ForwardToOwner, Replication};
 use retirements::KeyRetirements;
 use sessions::Sessions;
 use shares::Shares;
@@ -237,11 +237,8 @@ impl Node {
 
     /// Fails on a follower, so that the call goes to the owner replica. Call this before contacting peers or updating
     /// shared counters.
-    ///
-    /// # Errors
-    /// `STORAGE`, which never reaches a client.
-    pub fn check_owner(&self) -> Result<(), Refusal> {
-        if matches!(self.replication, Replication::Follower { .. }) { Err(Reason::Storage.into()) } else { Ok(()) }
+    pub fn check_owner(&self) -> Result<(), ForwardToOwner> {
+        if self.replication.is_follower() { Err(ForwardToOwner) } else { Ok(()) }
     }
 
     /// Fails if this node is not a signer. The error names the nodes that are.

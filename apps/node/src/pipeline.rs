@@ -102,7 +102,9 @@ pub async fn run<W: Work>(
         let previous_result = request.or_log(request::stored_result(node, &request.opened)).await?;
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
         // batch, so only the owner may serve it.
-        previous_result.iter().try_for_each(|_| node.check_owner())?;
+        if previous_result.is_some() {
+            node.check_owner()?;
+        }
         if let Some(result) = &previous_result
             && let Some(response) = W::repeat(node, intent, result)?
         {
@@ -138,7 +140,7 @@ async fn decide<W: Work>(
     match admitted {
         Ok(admitted) => Ok(admitted),
         // A follower's state may be stale, so the owner replica decides again.
-        Err(refusal) if node.check_owner().is_err() => Err(refusal),
+        Err(refusal) if node.replication.is_follower() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
         Err(refusal) if may_need_approval => {
             Err(approval::queue_or_refuse(node, opened, origin.clone(), refusal).await)

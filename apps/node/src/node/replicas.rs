@@ -3,6 +3,7 @@
 use crate::net::owner::OwnerLink;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use tally_domain::{Reason, Refusal};
 use tally_replica::{JournalKey, Ownership};
 
 /// This process's role.
@@ -27,7 +28,24 @@ pub enum Replication {
     },
 }
 
+/// A follower cannot serve this call, and must forward it to the owner replica.
+#[derive(Debug)]
+pub struct ForwardToOwner;
+
+impl From<ForwardToOwner> for Refusal {
+    /// A follower forwards every call that fails, so no client sees this error. Its reason must not be a denial, which
+    /// the follower would try to log.
+    fn from(_: ForwardToOwner) -> Self {
+        Reason::Storage.into()
+    }
+}
+
 impl Replication {
+    /// Whether this process is a follower, whose state may be stale.
+    pub fn is_follower(&self) -> bool {
+        matches!(self, Self::Follower { .. })
+    }
+
     /// Returns the lease, if this replica is the owner.
     pub fn ownership(&self) -> Option<&Arc<Ownership>> {
         if let Self::Owner { ownership, .. } = self { Some(ownership) } else { None }

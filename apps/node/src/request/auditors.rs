@@ -14,7 +14,7 @@ pub fn is_auditor(client: &RosterClient) -> bool {
 /// bundle.
 pub fn check_still_auditor(node: &Node, caller: &Caller) -> Result<(), Refusal> {
     // A follower's stream keeps the bundle that it began with.
-    if node.check_owner().is_err()
+    if node.replication.is_follower()
         && node.store.active_bundle()?.is_none_or(|active| active.digest != node.bundle().digest())
     {
         return Err(Reason::BundleMismatch.into());

@@ -96,7 +96,8 @@ impl Issuance {
         match self.loaded.checked.spec().reuse {
             Reuse::Random => Ok(()),
             Reuse::PerDomain | Reuse::PerSubject => {
-                node.check_owner().and_then(|()| node.vaults.check_enumeration(client, &card.pan))
+                node.check_owner()?;
+                node.vaults.check_enumeration(client, &card.pan)
             }
         }
     }
