@@ -170,7 +170,9 @@ async fn cipher(
 pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowCiphertext, Refusal> {
     let mut iv = [0; 12];
     fresh_rng().fill_bytes(&mut iv);
-    let mut ciphertext = pan.expose().to_vec();
+    // Reserve room for the tag, because a reallocation would free the buffer without erasing it.
+    let mut ciphertext = Vec::with_capacity(pan.expose().len() + cipher.algorithm().tag_len());
+    ciphertext.extend_from_slice(pan.expose());
     let nonce = Nonce::assume_unique_for_key(iv);
     match cipher.seal_in_place_append_tag(nonce, Aad::from(aad), &mut ciphertext) {
         Ok(()) => Ok(RowCiphertext { iv, ciphertext }),
@@ -186,4 +188,19 @@ pub(super) fn decrypted(cipher: &LessSafeKey, aad: &[u8], sealed: &SealedCard) -
     let nonce = Nonce::assume_unique_for_key(sealed.iv);
     let plain = cipher.open_in_place(nonce, Aad::from(aad), &mut bytes).ok()?;
     Some(SecretBytes::new(plain.to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aws_lc_rs::aead::{AES_256_GCM, UnboundKey};
+
+    #[test]
+    fn encryption_does_not_reallocate_the_card_number() {
+        let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[7; 32]).unwrap());
+        // With 19 digits, a buffer that grew would have doubled to 38 bytes.
+        let pan = Pan::parse(b"4111111111111111110").unwrap();
+        let RowCiphertext { ciphertext, .. } = sealed(&cipher, b"", &pan).unwrap();
+        assert_eq!((ciphertext.len(), ciphertext.capacity()), (35, 35));
+    }
 }
