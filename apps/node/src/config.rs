@@ -419,7 +419,7 @@ impl Config {
             .chain(&mut config.bundle_dir)
             .chain(config.policy.as_mut().map(|policy| &mut policy.bundle))
             .chain(&mut config.hsm.profile)
-            .chain(config.recovery.iter_mut().flat_map(|recovery| [&mut recovery.key, &mut recovery.medium]))
+            .chain(config.recovery.iter_mut().flat_map(|recovery| [&mut recovery.key, &mut recovery.backup_dir]))
             .chain(config.rpc.as_mut().map(|rpc| &mut rpc.intent_key))
             .chain(config.hsm.env.values_mut().filter(move |value| is_path(base, value)))
             .chain(config.sinks.iter_mut().flat_map(Sink::paths))

@@ -79,7 +79,7 @@ pub async fn restore(
     from: Option<&Path>,
     allow_older: bool,
 ) -> anyhow::Result<RestoreReport> {
-    let from = from.or(config.recovery.as_ref().map(|recovery| recovery.medium.as_path()));
+    let from = from.or(config.recovery.as_ref().map(|recovery| recovery.backup_dir.as_path()));
     let backup_dir = BackupDir::at(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
     );

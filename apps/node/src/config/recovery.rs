@@ -14,7 +14,9 @@ pub struct Recovery {
     /// The file with this node's own recovery key, as written by `tally-recover keygen`.
     pub key: PathBuf,
     /// The backup directory, for this node only. In production, it must be on a different file system from `data_dir`.
-    pub medium: PathBuf,
+    /// The name `medium` is also accepted.
+    #[serde(alias = "medium")]
+    pub backup_dir: PathBuf,
 }
 
 impl Recovery {
@@ -42,16 +44,16 @@ impl Recovery {
     /// # Errors
     /// A sentence for the operator.
     pub fn check_backup_dir(&self, config: &Config) -> anyhow::Result<()> {
-        let setting = format!("[recovery] `medium` {}", self.medium.display());
+        let setting = format!("[recovery] `backup_dir` {}", self.backup_dir.display());
         ensure!(
-            self.medium.is_dir(),
+            self.backup_dir.is_dir(),
             "{setting}: no directory exists at this path; mount the backup volume and create the backup directory on it"
         );
-        rustix::fs::access(&self.medium, rustix::fs::Access::WRITE_OK)
+        rustix::fs::access(&self.backup_dir, rustix::fs::Access::WRITE_OK)
             .with_context(|| format!("{setting}: this user cannot write there"))?;
         let data = config.data_dir.ancestors().find_map(|dir| dir.metadata().ok()).map(|data| data.dev());
         ensure!(
-            config.mode == Mode::Development || data != Some(self.medium.metadata()?.dev()),
+            config.mode == Mode::Development || data != Some(self.backup_dir.metadata()?.dev()),
             "{setting} is on the same file system as `data_dir` and would be lost with it: mount another volume for \
              the backup directory"
         );

@@ -28,8 +28,9 @@ pub struct Sink {
     /// except `kek.used` and `domain.used`.
     pub events: Option<Vec<String>>,
     /// If `true`, omits the events of requests that reached this node through another node.
-    #[serde(default)]
-    pub only_asked_here: bool,
+    /// The name `only_asked_here` is also accepted.
+    #[serde(default, alias = "only_asked_here")]
+    pub only_direct_requests: bool,
     /// The starting point in the audit log: `beginning`, a date or time in UTC, or a cursor. The sink moves there
     /// whenever this value changes. By default, a new sink starts at the end of the log.
     #[serde(default, deserialize_with = "text_or_time")]

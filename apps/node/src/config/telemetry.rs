@@ -40,8 +40,9 @@ pub struct Traces {
     pub endpoint: Endpoint,
     /// The fraction of requests to trace, from 0 to 1. The default is 1. A request that already belongs to a trace
     /// follows the caller's sampling decision.
-    #[serde(default)]
-    pub share: Share,
+    /// The name `share` is also accepted.
+    #[serde(default, alias = "share")]
+    pub sample_ratio: SampleRatio,
 }
 
 /// An endpoint in the form `http://host:port`.
@@ -66,18 +67,22 @@ impl TryFrom<String> for Endpoint {
 /// A number from 0 to 1.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "f64")]
-pub struct Share(pub f64);
+pub struct SampleRatio(pub f64);
 
-impl Default for Share {
+impl Default for SampleRatio {
     fn default() -> Self {
         Self(1.0)
     }
 }
 
-impl TryFrom<f64> for Share {
+impl TryFrom<f64> for SampleRatio {
     type Error = &'static str;
 
-    fn try_from(share: f64) -> Result<Self, Self::Error> {
-        if (0.0..=1.0).contains(&share) { Ok(Self(share)) } else { Err("`traces.share` must be a number from 0 to 1") }
+    fn try_from(ratio: f64) -> Result<Self, Self::Error> {
+        if (0.0..=1.0).contains(&ratio) {
+            Ok(Self(ratio))
+        } else {
+            Err("`traces.sample_ratio` must be a number from 0 to 1")
+        }
     }
 }

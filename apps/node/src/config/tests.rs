@@ -123,7 +123,7 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
         let all = Config::load(&file).unwrap();
         let rpc = all.rpc.unwrap();
         assert_eq!((all.hsm.workers, all.wrap.destroy_delay_min.ms, rpc.accounts.len()), (4, 7 * 24 * 3_600_000, 2));
-        assert!(all.hsm.standby.is_some() && all.metrics.is_some() && all.traces.unwrap().share.0 < 1.0);
+        assert!(all.hsm.standby.is_some() && all.metrics.is_some() && all.traces.unwrap().sample_ratio.0 < 1.0);
         if version != "0.1.0" {
             assert_eq!((all.hsm.timeout.0.as_secs(), all.signing.presignatures), (20, 64));
             assert!(all.store.is_some() && all.recovery.is_some() && all.console.is_some() && all.sinks.len() >= 5);
@@ -150,7 +150,7 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
     let minimal = load("", sections).unwrap();
     let (store, sink) = (minimal.store.unwrap(), &minimal.sinks[0]);
     assert!(store.synchronous_standby && store.synchronous_commit == tally_replica::SynchronousCommit::On);
-    assert!(!sink.details && !sink.only_asked_here && sink.allow.is_empty() && sink.since.is_none());
+    assert!(!sink.details && !sink.only_direct_requests && sink.allow.is_empty() && sink.since.is_none());
 }
 
 #[test]
@@ -214,4 +214,19 @@ fn store_config_identifies_this_replica_and_never_shows_its_password() {
     assert!(with("url", "advertise = \"h:1\"\nsynchronous_commit = \"off\"").is_err());
     let fault = with("postgresql://tally:secret@db/tally", "advertise = \"h:1\"").unwrap_err();
     assert!(fault.contains("not the URL itself") && !fault.contains("secret"), "{fault}");
+}
+
+#[test]
+fn renamed_keys_are_accepted_under_both_names() {
+    for [dir, ratio, direct] in
+        [["backup_dir", "sample_ratio", "only_direct_requests"], ["medium", "share", "only_asked_here"]]
+    {
+        let recovery: Recovery = toml::from_str(&format!("key = 'k'\n{dir} = '/backup'")).unwrap();
+        assert_eq!(recovery.backup_dir, Path::new("/backup"));
+        let traces: Traces = toml::from_str(&format!("endpoint = 'http://localhost:1'\n{ratio} = 0.5")).unwrap();
+        assert_eq!(traces.sample_ratio.0, 0.5);
+        let sink: Sink = toml::from_str(&format!("name = 'chat'\nkind = 'slack'\n{direct} = true")).unwrap();
+        assert!(sink.only_direct_requests);
+    }
+    assert!(toml::from_str::<Recovery>("key = 'k'\nmedium = 'a'\nbackup_dir = 'b'").is_err());
 }

@@ -60,7 +60,7 @@ impl Settings {
             anyhow::Ok(Self {
                 name: sink.name.clone(),
                 kind: sink.kind,
-                filter: filter.only_direct(sink.only_asked_here),
+                filter: filter.only_direct(sink.only_direct_requests),
                 since,
                 since_text: sink.since.clone().unwrap_or_default(),
                 target: target(sink)?,

@@ -142,7 +142,7 @@ impl Backups {
     pub fn new(config: &Config) -> anyhow::Result<Self> {
         let target = config.recovery.as_ref().map(|recovery| {
             anyhow::Ok(Arc::new(BackupTarget {
-                backup_dir: BackupDir::at(&recovery.medium),
+                backup_dir: BackupDir::at(&recovery.backup_dir),
                 key: recovery.read_key(config.mode)?,
             }))
         });

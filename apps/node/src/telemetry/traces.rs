@@ -53,7 +53,7 @@ impl Exporter {
             .with_service_name("tallyd")
             .with_attribute(KeyValue::new("service.instance.id", node.to_string()))
             .build();
-        let sampler = Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.share.0)));
+        let sampler = Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(config.sample_ratio.0)));
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter)
             .with_resource(resource)
