@@ -2,63 +2,15 @@
 
 use crate::amount::sortable;
 use crate::error::ActivityError;
+use crate::event::IndexEvent;
+use crate::state::{State, Transition};
 use rusqlite::{Connection, OptionalExtension as _, params};
-use serde_json::Value;
-use tally_domain::{Reason, UnixMillis};
-use tally_events::{Kind, RequestDetails};
+use tally_domain::Reason;
+use tally_events::RequestDetails;
 use tally_policy::lookalike_key;
 
 /// Maximum length of a request summary shown in a list.
 const SUMMARY_MAX_CHARS: usize = 300;
-
-/// An event to be indexed.
-#[derive(Debug, Clone)]
-pub struct IndexEvent {
-    /// Its type.
-    pub kind: Kind,
-    /// Position of its audit log entry.
-    pub entry: u64,
-    /// The time when the entry was written.
-    pub time: UnixMillis,
-    /// Its `data`, as `docs/events.schema.json` has it.
-    pub data: Value,
-    /// The approver's reason, if the event is a rejection.
-    pub reason: String,
-}
-
-impl IndexEvent {
-    /// A field as text; empty if there is none.
-    pub(crate) fn text(&self, field: &str) -> &str {
-        self.data.get(field).and_then(Value::as_str).unwrap_or_default()
-    }
-
-    fn display(&self, field: &str) -> String {
-        self.data
-            .get(field)
-            .map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
-            .unwrap_or_default()
-    }
-
-    /// Returns the `actor` and `detail` columns, which histories and reports display.
-    fn actor_and_detail(&self) -> (String, String) {
-        let (actor, detail) = match self.kind {
-            Kind::Rejected => return (self.display("person"), self.reason.clone()),
-            Kind::Approved => ("person", ""),
-            Kind::Submitted => ("client", ""),
-            Kind::Permitted => ("rule", ""),
-            Kind::PendingApproval => ("", "until"),
-            Kind::Refused | Kind::Failed => ("rule", "reason"),
-            Kind::Signed => ("", "transaction_id"),
-            Kind::Reported => ("by", "progress"),
-            Kind::LimitNearlyUsed | Kind::LimitReached => ("limit", "used_percent"),
-            Kind::BundleProposed | Kind::BundleActivated | Kind::BundleVetoed | Kind::BundleForked => ("by", "version"),
-            Kind::KeyReshared | Kind::BackupWritten => ("", "epoch"),
-            Kind::KekChanged | Kind::DomainChanged => ("", "change"),
-            _ => ("by", "scheme"),
-        };
-        (self.display(actor), self.display(detail))
-    }
-}
 
 pub(crate) fn apply(
     c: &Connection,
@@ -110,7 +62,7 @@ fn request(
     let sorted = || payouts.iter().filter_map(|one| sortable(&amount(one)));
     let payees = payouts.iter().map(|one| format!("{} {}\n", one.to, one.payee.as_deref().unwrap_or_default()));
     let (time, payees) = (event.time.0.cast_signed(), payees.collect::<String>().to_lowercase());
-    let mut insert = c.prepare_cached("INSERT INTO request VALUES (NULL, ?1, ?2, ?3, 'asked', '', ?4, ?5, ?6, ?7)")?;
+    let mut insert = c.prepare_cached("INSERT INTO request VALUES (NULL, ?1, ?2, ?3, ?8, '', ?4, ?5, ?6, ?7)")?;
     let seq = insert.insert(params![
         time,
         tenant,
@@ -118,7 +70,8 @@ fn request(
         sorted().min(),
         sorted().max(),
         note.to_lowercase(),
-        payees
+        payees,
+        State::Submitted.as_str()
     ])?;
     let sql = "INSERT INTO detail (seq, tenant, id, intent, client, action, note, summary, payments)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
@@ -136,49 +89,31 @@ fn request(
     Ok(Some(seq))
 }
 
-/// Ranks states by finality. A request never moves to a lower rank, because a node may receive events late, or report
-/// `expired` for a request that other nodes signed.
-fn finality(state: &str) -> u8 {
-    match state {
-        "sent" | "final" | "unpaid" => 4,
-        "signed" => 3,
-        "rejected" | "cancelled" => 2,
-        "expired" => 1,
-        _ => 0,
-    }
-}
-
 fn advance(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityError> {
-    let state = match (event.kind, event.text("progress")) {
-        (Kind::Submitted | Kind::Approved | Kind::LimitNearlyUsed | Kind::LimitReached, _) => return Ok(()),
-        (Kind::Reported, "failed") => "unpaid",
-        (Kind::Reported, progress) => progress,
-        (kind, _) => kind.word().trim_start_matches("request."),
-    };
+    let Some(next) = Transition::of(event) else { return Ok(()) };
     let sql = "SELECT state, groups, reported FROM request JOIN detail USING (seq) WHERE seq = ?1";
-    let (before, mut groups, reported): (String, String, String) =
+    let (before, mut groups, reported): (State, String, String) =
         c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;
-    if finality(state) < finality(&before) || event.text("at") < reported.as_str() {
+    if next.state.finality() < before.finality() || next.reported_at < reported.as_str() {
         return Ok(());
     }
-    let paths =
-        event.data.get("needs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_array).flatten();
-    for group in paths.clone().filter_map(|path| path.get("groups")?.as_object()).flat_map(serde_json::Map::keys) {
+    for group in &next.groups {
         if !groups.contains(&format!(",{group},")) {
             groups.extend([",", group, ","]);
         }
     }
-    c.prepare_cached("UPDATE request SET state = ?2, groups = ?3 WHERE seq = ?1")?
-        .execute(params![seq, state, groups])?;
-    let rule = paths.clone().find_map(|path| path.get("rule")?.as_str()).unwrap_or(event.text("rule"));
-    let reason = if event.kind == Kind::Rejected { &event.reason } else { event.text("reason") };
+    c.prepare_cached("UPDATE request SET state = ?2, groups = ?3 WHERE seq = ?1")?.execute(params![
+        seq,
+        next.state.as_str(),
+        groups
+    ])?;
     // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
     let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, transaction_id = coalesce(
                    (SELECT detail FROM event WHERE seq = ?1 AND kind = 'request.signed' AND detail NOT IN ('', 'null')),
                    nullif(?4, ''), transaction_id)
                WHERE seq = ?1";
-    c.prepare_cached(sql)?.execute(params![seq, rule, reason, event.text("transaction_id"), event.text("at")])?;
-    if event.kind == Kind::Signed {
+    c.prepare_cached(sql)?.execute(params![seq, next.rule, next.reason, next.transaction_id, next.reported_at])?;
+    if next.state == State::Signed {
         let sql = "INSERT OR IGNORE INTO paid
                    SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq) WHERE seq = ?1";
         c.prepare_cached(sql)?.execute([seq])?;

@@ -1,7 +1,8 @@
 //! Opens the index file and keeps it up to date with the audit log.
 
-use crate::apply::{IndexEvent, apply};
+use crate::apply::apply;
 use crate::error::ActivityError;
+use crate::event::IndexEvent;
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -3,27 +3,12 @@
 use crate::amount::sortable;
 use crate::error::ActivityError;
 use crate::index::Index;
+use crate::state::State;
 use rusqlite::types::Value;
 use rusqlite::{Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
 use tally_domain::{RequestId, Tenant};
 use tally_policy::UserAccess;
-
-/// The states of a request. A search for `signed` also matches the three states after it, which clients report.
-pub const STATES: [&str; 12] = [
-    "asked",
-    "permitted",
-    "waiting",
-    "refused",
-    "failed",
-    "rejected",
-    "cancelled",
-    "expired",
-    "signed",
-    "sent",
-    "final",
-    "unpaid",
-];
 
 /// Maximum length of a search text. It equals the maximum length of a note.
 const TEXT_MAX_BYTES: usize = 256;
@@ -50,7 +35,7 @@ pub struct Filter {
     pub since: Option<u64>,
     /// Matches requests submitted before this time.
     pub until: Option<u64>,
-    /// One of [`STATES`].
+    /// A state. `signed` also matches `sent`, `final` and `unpaid`, which clients report.
     pub state: String,
     /// The key's name.
     pub key: String,
@@ -95,7 +80,7 @@ pub struct Entry {
     pub action: String,
     /// The key's name.
     pub key: String,
-    /// One of [`STATES`].
+    /// Its state, such as `waiting` or `signed`.
     pub state: String,
     /// The rule of the last decision.
     pub rule: String,
@@ -197,7 +182,7 @@ impl Conditions {
         match filter.state.as_str() {
             "" => {}
             "signed" => this.all.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
-            state if STATES.contains(&state) => this.add("state = $", state.to_owned()),
+            state if State::parse(state).is_some() => this.add("state = $", state.to_owned()),
             _ => {
                 let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, \
                      sent, final or unpaid";
