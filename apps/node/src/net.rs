@@ -11,6 +11,7 @@ mod dial;
 pub mod expiry;
 pub mod forwarded_caller;
 pub mod gate;
+pub mod http;
 pub mod links;
 pub mod load;
 pub mod owner;

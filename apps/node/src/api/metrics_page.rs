@@ -4,24 +4,27 @@ mod host;
 
 use crate::api::earliest_expiries;
 use crate::backup;
+use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
 use crate::node::Node;
 use crate::peers::shares::{KeyHealth, count_by_health};
 use crate::sign;
 use crate::telemetry::metrics::names;
-use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use std::convert::Infallible;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
-/// Maximum concurrent collectors. Normally there is one, or two during a changeover.
-const CONNECTIONS_MAX: usize = 8;
+/// Normally there is one collector, or two during a changeover.
+const LIMITS: ListenerLimits =
+    ListenerLimits { connections_max: 8, when_full: WhenFull::CloseNew, error_pause: Duration::from_millis(50) };
 
 /// Maximum lifetime of a connection. It is closed after one response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,51 +48,28 @@ pub async fn serve(node: Arc<Node>, listener: TcpListener) {
     let hosts = host::allowed_names(&node);
     let page = Arc::new(MetricsPage { sinks: Default::default(), node, hosts, hsm_status: Mutex::default() });
     page.init();
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let Ok((tcp, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
-        // Close the connection if the limit is reached.
-        let Ok(permit) = slots.clone().try_acquire_owned() else { continue };
-        let page = page.clone();
-        tokio::spawn(async move {
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(page, tcp)).await;
-            drop(permit);
-        });
-    }
+    // `get` would also serve HEAD, and answer other methods with 405 instead of 404.
+    let router: Router = Router::new().route("/metrics", any(scrape)).with_state(page);
+    accept(listener, LIMITS, move |stream| connection(router.clone(), stream)).await;
 }
 
-async fn serve_connection(page: Arc<MetricsPage>, tcp: TcpStream) {
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let page = page.clone();
-        async move { Ok::<_, Infallible>(page.respond(&request).await) }
-    });
-    let mut http = hyper::server::conn::http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(CONNECTION_TIMEOUT).keep_alive(false);
-    // A collector that hangs up asks again.
-    let _ = http.serve_connection(TokioIo::new(tcp), service).await;
+async fn connection(router: Router, stream: TcpStream) {
+    let serving = serve_connection("metrics", stream, router, CONNECTION_TIMEOUT, |http| http.keep_alive(false));
+    let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await;
+}
+
+async fn scrape(State(page): State<Arc<MetricsPage>>, request: Request) -> Response {
+    if request.method() != Method::GET {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    if !host::is_allowed(&request, &page.hosts) {
+        return (StatusCode::MISDIRECTED_REQUEST, Body::from(host::UNKNOWN_HOST)).into_response();
+    }
+    page.update().await;
+    ([(header::CONTENT_TYPE, OPENMETRICS_TYPE)], page.node.metrics.render()).into_response()
 }
 
 impl MetricsPage {
-    async fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-        let mut response = Response::new(Full::default());
-        if request.method() != Method::GET || request.uri().path() != "/metrics" {
-            *response.status_mut() = StatusCode::NOT_FOUND;
-            return response;
-        }
-        if !host::is_allowed(request, &self.hosts) {
-            *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
-            *response.body_mut() = Full::from(host::UNKNOWN_HOST);
-            return response;
-        }
-        self.update().await;
-        *response.body_mut() = Full::from(self.node.metrics.render());
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(OPENMETRICS_TYPE));
-        response
-    }
-
     /// Sets the constant metrics, and creates series before their first event.
     fn init(&self) {
         let metrics = &self.node.metrics;

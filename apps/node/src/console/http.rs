@@ -2,15 +2,17 @@
 
 use super::files::file;
 use super::response::{ApiError, ApiResult, parse_body};
-use super::sessions::{self, SESSION_MS};
+use super::sessions::{self, ConsoleUser, SESSION_MS};
 use super::{Console, call, webauthn};
 use crate::net::deadline;
 use crate::node::{Node, now};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{self, HeaderValue};
-use hyper::http::request::Parts;
-use hyper::{Method, Request, Response, StatusCode};
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{FromRequest, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::Reason;
@@ -44,6 +46,7 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
 ];
 
 /// This console's identity as browsers see it.
+#[derive(Clone)]
 pub struct Site {
     /// Its origin.
     pub origin: String,
@@ -51,73 +54,138 @@ pub struct Site {
     pub rp_id: String,
 }
 
-type Reply = Response<Full<Bytes>>;
+impl Site {
+    fn is_secure(&self) -> bool {
+        self.origin.starts_with("https:")
+    }
 
-/// Answers one request.
-pub async fn handle(console: Arc<Console>, request: Request<Incoming>) -> Reply {
-    let (head, body) = request.into_parts();
-    let site = match site(&console.node, header_value(&head, "host")) {
+    /// The session cookie up to its value. Browsers share cookies between the ports of a host, and not all accept
+    /// `Secure` from localhost.
+    fn cookie_prefix(&self, node: &Node) -> String {
+        format!("{}tally-{}=", if self.is_secure() { "__Host-" } else { "" }, node.name())
+    }
+
+    fn session_cookie(&self, node: &Node, token: &str) -> String {
+        let (prefix, secure) = (self.cookie_prefix(node), if self.is_secure() { "; Secure" } else { "" });
+        format!("{prefix}{token}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", SESSION_MS / 1_000)
+    }
+}
+
+/// The console's routes. They match any method, because [`ApiCall`] answers a wrong one with 403, not 405.
+pub fn router(console: Arc<Console>) -> Router {
+    Router::new()
+        .route("/api/hello", any(hello))
+        .route("/api/enrol", any(enrol))
+        .route("/api/trial", any(trial))
+        .route("/api/login", any(log_in))
+        // A wildcard does not match an empty name.
+        .route("/api/", any(authenticated_call))
+        .route("/api/{*name}", any(authenticated_call))
+        .fallback(static_file)
+        .layer(from_fn_with_state(console.clone(), check_host))
+        .with_state(console)
+}
+
+/// Runs before every handler, and attaches the [`Site`] to the request.
+async fn check_host(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
+    let site = match site(&console.node, header_value(request.headers(), "host")) {
         Ok(site) => site,
         Err(advice) => return plain(StatusCode::MISDIRECTED_REQUEST, advice),
     };
-    let Some(name) = head.uri.path().strip_prefix("/api/") else {
-        let found = file(head.uri.path()).filter(|_| matches!(head.method, Method::GET | Method::HEAD));
-        return found.map_or_else(
-            || plain(StatusCode::NOT_FOUND, "there is no such page".into()),
-            |(kind, content)| reply(StatusCode::OK, kind, content),
-        );
-    };
-    // Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
-    let is_same_origin =
-        header_value(&head, "sec-fetch-site") == "same-origin" && header_value(&head, "origin") == site.origin;
-    if head.method != Method::POST || !is_same_origin || header_value(&head, "content-type") != "application/json" {
-        return plain(
-            StatusCode::FORBIDDEN,
-            "this endpoint serves only this node's console; programs must use gRPC".into(),
-        );
+    request.extensions_mut().insert(site);
+    next.run(request).await
+}
+
+/// An API request that has passed the origin check, and whose body has been read within the limits.
+struct ApiCall {
+    console: Arc<Console>,
+    site: Site,
+    user: Option<ConsoleUser>,
+    body: Bytes,
+}
+
+impl FromRequest<Arc<Console>> for ApiCall {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
+        let (mut head, body) = request.into_parts();
+        let site = head.extensions.remove::<Site>();
+        let Some(site) = site.filter(|site| is_same_origin_post(site, &head.method, &head.headers)) else {
+            let advice = "this endpoint serves only this node's console; programs must use gRPC";
+            return Err(plain(StatusCode::FORBIDDEN, advice.into()));
+        };
+        let user = session_user(console, &site, &head.headers);
+        let body = read_body(body, user.is_some()).await.map_err(|error| json(Err(error)))?;
+        Ok(Self { console: console.clone(), site, user, body })
     }
-    let (is_secure, node) = (site.origin.starts_with("https:"), console.node.clone());
-    // Browsers share cookies between the ports of a host, and not all accept `Secure` from localhost.
-    let cookie = format!("{}tally-{}=", if is_secure { "__Host-" } else { "" }, node.name());
-    let token = header_value(&head, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&cookie));
+}
+
+/// Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
+fn is_same_origin_post(site: &Site, method: &Method, headers: &HeaderMap) -> bool {
+    method == Method::POST
+        && header_value(headers, "sec-fetch-site") == "same-origin"
+        && header_value(headers, "origin") == site.origin
+        && header_value(headers, "content-type") == "application/json"
+}
+
+fn session_user(console: &Console, site: &Site, headers: &HeaderMap) -> Option<ConsoleUser> {
+    let prefix = site.cookie_prefix(&console.node);
+    let token = header_value(headers, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&prefix))?;
     // Automatic background requests do not keep a session alive.
-    let is_active = header_value(&head, "tally-idle").is_empty();
-    let user = token.and_then(|token| console.sessions.user(token, node.bundle(), now(), is_active));
-    let max_bytes = if user.is_some() { BODY_MAX_BYTES } else { ANONYMOUS_MAX_BYTES };
-    let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, max_bytes).collect()).await else {
-        return json(Err(if user.is_some() { Reason::Oversized.into() } else { ApiError::LoggedOut }));
-    };
-    let (body, name) = (body.to_bytes(), name.to_owned());
-    match (name.as_str(), user) {
-        ("hello", user) => json(Ok(sessions::hello(&console, &site, user.as_ref()))),
-        ("enrol", _) => json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new))),
-        ("trial", _) => json(parse_body(&body).and_then(|params| webauthn::trial(&node, &site, &params))),
-        ("login", _) => {
-            match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now()))
-            {
-                Ok(token) => {
-                    let secure = if is_secure { "; Secure" } else { "" };
-                    let set = format!(
-                        "{cookie}{}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}",
-                        token.as_str(),
-                        SESSION_MS / 1_000
-                    );
-                    let mut reply = json(Ok(serde_json::json!({})));
-                    reply.headers_mut().extend(HeaderValue::from_str(&set).map(|set| (header::SET_COOKIE, set)));
-                    reply
-                }
-                Err(error) => json(Err(error)),
-            }
-        }
-        (_, None) => json(Err(ApiError::LoggedOut)),
-        (_, Some(user)) => {
-            let Ok(slot) = CALLS.try_acquire() else { return json(Err(Reason::Overloaded.into())) };
-            // Run in a separate task, so that a browser disconnect does not interrupt the call.
-            let work = async move { call(&console, user, &name, &body).await };
-            let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
-            json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
-        }
+    let is_active = header_value(headers, "tally-idle").is_empty();
+    console.sessions.user(token, console.node.bundle(), now(), is_active)
+}
+
+async fn read_body(body: Body, is_logged_in: bool) -> Result<Bytes, ApiError> {
+    let max_bytes = if is_logged_in { BODY_MAX_BYTES } else { ANONYMOUS_MAX_BYTES };
+    match timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
+        Ok(Ok(body)) => Ok(body),
+        _ if is_logged_in => Err(Reason::Oversized.into()),
+        _ => Err(ApiError::LoggedOut),
     }
+}
+
+async fn static_file(method: Method, uri: Uri) -> Response {
+    match file(uri.path()).filter(|_| matches!(method, Method::GET | Method::HEAD)) {
+        Some((kind, content)) => reply(StatusCode::OK, kind, content),
+        None => plain(StatusCode::NOT_FOUND, "there is no such page".into()),
+    }
+}
+
+async fn hello(ApiCall { console, site, user, .. }: ApiCall) -> Response {
+    json(Ok(sessions::hello(&console, &site, user.as_ref())))
+}
+
+async fn enrol(ApiCall { site, body, .. }: ApiCall) -> Response {
+    json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new)))
+}
+
+async fn trial(ApiCall { console, site, body, .. }: ApiCall) -> Response {
+    json(parse_body(&body).and_then(|params| webauthn::trial(&console.node, &site, &params)))
+}
+
+async fn log_in(ApiCall { console, site, body, .. }: ApiCall) -> Response {
+    let node = &console.node;
+    match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now())) {
+        Ok(token) => {
+            let cookie = HeaderValue::from_str(&site.session_cookie(node, &token));
+            let mut response = json(Ok(serde_json::json!({})));
+            response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
+            response
+        }
+        Err(error) => json(Err(error)),
+    }
+}
+
+async fn authenticated_call(uri: Uri, ApiCall { console, user, body, .. }: ApiCall) -> Response {
+    let Some(user) = user else { return json(Err(ApiError::LoggedOut)) };
+    let Ok(slot) = CALLS.try_acquire() else { return json(Err(Reason::Overloaded.into())) };
+    // axum's `Path` would percent-decode the name, which would give each call many spellings.
+    let name = uri.path().strip_prefix("/api/").unwrap_or_default().to_owned();
+    // Run in a separate task, so that a browser disconnect does not interrupt the call.
+    let work = async move { call(&console, user, &name, &body).await };
+    let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
+    json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
 }
 
 /// Returns the console identity for a `Host` header, or a message for the visitor. Other names are never served,
@@ -144,24 +212,20 @@ fn site(node: &Node, host: &str) -> Result<Site, String> {
     })
 }
 
-fn header_value<'a>(head: &'a Parts, name: &str) -> &'a str {
-    head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+fn header_value<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-fn json(result: ApiResult) -> Reply {
+fn json(result: ApiResult) -> Response {
     let (status, body) = result.map_or_else(|error| error.to_http(), |value| (StatusCode::OK, value));
     reply(status, "application/json", body.to_string())
 }
 
-fn plain(status: StatusCode, text: String) -> Reply {
+fn plain(status: StatusCode, text: String) -> Response {
     reply(status, "text/plain; charset=utf-8", text)
 }
 
-fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Reply {
-    let mut reply = Response::new(Full::new(body.into()));
-    *reply.status_mut() = status;
-    for (name, value) in SECURITY_HEADERS.into_iter().chain([("content-type", kind)]) {
-        reply.headers_mut().insert(name, HeaderValue::from_static(value));
-    }
-    reply
+fn reply(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> Response {
+    let body: Body = body.into();
+    (status, SECURITY_HEADERS, [(header::CONTENT_TYPE, kind)], body).into_response()
 }

@@ -4,28 +4,24 @@
 use super::sessions::Sessions;
 use super::{Console, http};
 use crate::config;
+use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
 use crate::net::tls::{certificates, check_private};
 use crate::node::Node;
 use anyhow::Context as _;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use axum::Router;
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
-use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-/// Maximum concurrent connections. A browser opens six. At the limit the oldest is closed, so that idle connections
-/// cannot lock anyone out.
-const CONNECTIONS_MAX: usize = 256;
+/// A browser opens six connections.
+const LIMITS: ListenerLimits =
+    ListenerLimits { connections_max: 256, when_full: WhenFull::CloseOldest, error_pause: Duration::from_millis(100) };
 
 /// Timeout for the TLS handshake, and for the headers of the next request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,9 +31,6 @@ const BUFFER_MAX_BYTES: usize = 32 * 1024;
 
 /// How often the certificate is read again: certificates for browsers are renewed by other programs, every few weeks.
 const CERT_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Pause after `accept` has failed, as when descriptors have run out.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Checks the files of the configuration.
 ///
@@ -53,32 +46,24 @@ pub fn check(config: &config::Console) -> anyhow::Result<()> {
 /// An error message for the operator.
 pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
     let Some(config) = node.config.console.clone() else { return Ok(()) };
-    let mut acceptor = (tls(&config)?, Instant::now());
+    let (mut acceptor, mut loaded_at) = (tls(&config)?, Instant::now());
     let listener = TcpListener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("cannot listen on {} for `[console]`", config.listen))?;
     tracing::info!(address = %config.listen, "serving the console");
-    let console = Arc::new(Console { node: node.clone(), sessions: Sessions::new() });
-    tokio::spawn(async move {
-        let mut open = VecDeque::<AbortHandle>::new();
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            };
-            if acceptor.1.elapsed() > CERT_RELOAD_INTERVAL {
-                let new = tls(&config).inspect_err(|error| {
-                    tracing::warn!(
-                        error = format!("{error:#}"),
-                        "cannot reload the console's TLS certificate; the previous one stays in use"
-                    )
-                });
-                acceptor = (new.unwrap_or(acceptor.0), Instant::now());
+    let router = http::router(Arc::new(Console { node: node.clone(), sessions: Sessions::new() }));
+    tokio::spawn(accept(listener, LIMITS, move |stream| {
+        if loaded_at.elapsed() > CERT_RELOAD_INTERVAL {
+            match tls(&config) {
+                Ok(new) => acceptor = new,
+                Err(error) => tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot reload the console's TLS certificate; the previous one stays in use"
+                ),
             }
-            open.retain(|connection| !connection.is_finished());
-            open.drain(..open.len().saturating_sub(CONNECTIONS_MAX - 1)).for_each(|oldest| oldest.abort());
-            open.push_back(tokio::spawn(connection(console.clone(), stream, acceptor.0.clone())).abort_handle());
+            loaded_at = Instant::now();
         }
-    });
+        connection(router.clone(), stream, acceptor.clone())
+    }));
     Ok(())
 }
 
@@ -93,21 +78,13 @@ fn tls(config: &config::Console) -> anyhow::Result<Option<TlsAcceptor>> {
     Ok(Some(Arc::new(server.context("[console]: `key` is not the key of `cert`")?).into()))
 }
 
-async fn connection(console: Arc<Console>, stream: TcpStream, tls: Option<TlsAcceptor>) {
-    let Some(tls) = tls else { return serve_http(console, stream).await };
+async fn connection(router: Router, stream: TcpStream, tls: Option<TlsAcceptor>) {
+    let Some(tls) = tls else { return serve_http(router, stream).await };
     if let Ok(Ok(stream)) = timeout(HEAD_TIMEOUT, tls.accept(stream)).await {
-        serve_http(console, stream).await;
+        serve_http(router, stream).await;
     }
 }
 
-async fn serve_http(console: Arc<Console>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
-    let service = service_fn(|request| {
-        let console = console.clone();
-        async move { Ok::<_, Infallible>(http::handle(console, request).await) }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_MAX_BYTES);
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a connection to the console ended");
-    }
+async fn serve_http(router: Router, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+    serve_connection("console", stream, router, HEAD_TIMEOUT, |http| http.max_buf_size(BUFFER_MAX_BYTES)).await;
 }
