@@ -17,16 +17,13 @@ pub use call::Call;
 pub use message::{Body, Item, response};
 
 use crate::config::Rpc;
-use crate::net::caller::{Caller, CallerStream};
+use crate::net::caller::Caller;
 use crate::net::connections::{Connections, accept};
+use crate::net::http::serve_connection;
 use crate::net::tls::Tls;
 use crate::node::Node;
 use anyhow::Context as _;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::dsse::SigningKey;
@@ -84,22 +81,11 @@ impl Endpoint {
         let mut accepted = accept(listener, move || http1_only(&tls), connections);
         while let Some(next) = accepted.next().await {
             if let Ok(stream) = next {
-                tokio::spawn(self.clone().connection(stream));
+                let router = http::router(self.clone(), stream.connect_info());
+                tokio::spawn(serve_connection("JSON-RPC", stream, router, HEAD_TIMEOUT, |http| {
+                    http.max_headers(HEADERS_MAX).max_buf_size(BUFFER_MAX_BYTES)
+                }));
             }
-        }
-    }
-
-    async fn connection(self: Arc<Self>, stream: CallerStream) {
-        let caller = stream.connect_info();
-        let service = service_fn(|request| {
-            let (this, caller): (_, Caller) = (self.clone(), caller.clone());
-            async move { Ok::<_, Infallible>(http::handle(&this, &caller, request).await) }
-        });
-        let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-        http.max_headers(HEADERS_MAX).max_buf_size(BUFFER_MAX_BYTES);
-        if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-            tracing::debug!(%error, "a JSON-RPC connection ended");
         }
     }
 

@@ -6,10 +6,13 @@ use super::execute::{CallContext, TransactionFormat, execute};
 use super::message::{Body, Item, response as answer_to};
 use super::{Caller, Endpoint};
 use crate::telemetry::metrics::names;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,18 +33,23 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 /// the caller gets its request ID.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Answers one request.
-pub async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let form = match request.uri().path() {
-        "/" => TransactionFormat::Raw,
-        "/geth" => TransactionFormat::Geth,
-        _ => return plain(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`"),
+/// The routes for one caller's connection.
+pub fn router(endpoint: Arc<Endpoint>, caller: Caller) -> Router {
+    let route = |form: TransactionFormat| {
+        let handler = move |State((endpoint, caller)): State<(Arc<Endpoint>, Caller)>, request: Request| async move {
+            handle(&endpoint, &caller, form, request).await
+        };
+        // axum adds `Allow: POST` to the fallback's response.
+        post(handler).fallback(|| async { plain(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC requests must use POST") })
     };
-    if request.method() != Method::POST {
-        let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC requests must use POST");
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
-        return response;
-    }
+    Router::new()
+        .route("/", route(TransactionFormat::Raw))
+        .route("/geth", route(TransactionFormat::Geth))
+        .fallback(|| async { plain(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`") })
+        .with_state((endpoint, caller))
+}
+
+async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionFormat, request: Request) -> Response {
     // Browsers send JSON for the page of another site only after a preflight, which fails here. So no such page can use
     // the client certificate of a browser.
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
@@ -56,7 +64,7 @@ pub async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
             return json(&refused(endpoint, &refusal));
         }
     };
-    let Ok(_place) = endpoint.bodies.try_acquire() else {
+    let Ok(_slot) = endpoint.bodies.try_acquire() else {
         discard(request.into_body()).await;
         return shed(endpoint);
     };
@@ -72,12 +80,12 @@ pub async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
     match responses(endpoint, context, form, &body).await {
         Some(responses) => json(&responses),
         // The body had only notifications.
-        None => empty(StatusCode::NO_CONTENT),
+        None => StatusCode::NO_CONTENT.into_response(),
     }
 }
 
 /// Reads a body to its end and drops it: if the connection were closed earlier, the answer could be lost on its way.
-async fn discard(mut body: Incoming) {
+async fn discard(mut body: axum::body::Body) {
     let end = async { while let Some(Ok(_)) = body.frame().await {} };
     let _ = timeout(DISCARD_TIMEOUT, end).await;
 }
@@ -138,28 +146,15 @@ fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
 /// The response when no slot is free. It uses an HTTP error status, because the call IDs are unknown without reading
 /// the body. It omits `Retry-After`, because ethers 6 (up to 6.17) reads its seconds as milliseconds and exhausts its
 /// retries immediately. Without the header, libraries back off.
-fn shed(endpoint: &Endpoint) -> Response<Full<Bytes>> {
+fn shed(endpoint: &Endpoint) -> Response {
     endpoint.node.metrics.count(&names::SHED, &["client"]);
-    let mut response = json(&refused(endpoint, &Reason::Overloaded.into()));
-    *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
-    response
+    (StatusCode::TOO_MANY_REQUESTS, json(&refused(endpoint, &Reason::Overloaded.into()))).into_response()
 }
 
-fn json(value: &Value) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(value.to_string()));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+fn json(value: &Value) -> Response {
+    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-fn empty(status: StatusCode) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::default());
-    *response.status_mut() = status;
-    response
-}
-
-fn plain(status: StatusCode, text: &'static str) -> Response<Full<Bytes>> {
-    let mut response = empty(status);
-    *response.body_mut() = Full::from(text);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    response
+fn plain(status: StatusCode, text: &'static str) -> Response {
+    (status, [(CONTENT_TYPE, "text/plain")], text).into_response()
 }
