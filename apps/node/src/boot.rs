@@ -22,51 +22,27 @@ pub use offline::{accept_restore, lift_ban};
 pub use serve::run;
 pub use store::needs_restart;
 
+use crate::clock::now;
 use crate::config::Config;
-use crate::disk;
-use crate::log::checkpoint;
-use crate::net::connections::Connections;
+use crate::features::backup::state::Backups;
+use crate::features::log::checkpoint;
+use crate::features::sign;
 use crate::net::links::Peers;
-use crate::net::load::Load;
 use crate::net::owner::OwnerLink;
 use crate::net::tls::Tls;
-use crate::node::approvals::Approvals;
-use crate::node::backups::Backups;
-use crate::node::bans::Bans;
-use crate::node::buckets::BucketCache;
-use crate::node::bundles::Bundles;
-use crate::node::checkpoints::Checkpoints;
-use crate::node::checks::Checks;
-use crate::node::contents::Contents;
-use crate::node::fences::Fences;
-use crate::node::freezes::Freezes;
-use crate::node::hsm_backups::HsmBackups;
-use crate::node::hsm_keys::HsmKeys;
-use crate::node::keks::Keks;
-use crate::node::keys::Keys;
-use crate::node::last_signed::LastSigned;
-use crate::node::last_written::LastWritten;
-use crate::node::named_buckets::NamedBuckets;
-use crate::node::reload::LastReload;
-use crate::node::replicas::Replication;
-use crate::node::retirements::KeyRetirements;
-use crate::node::shares::Shares;
-use crate::node::sinks::Sinks;
-use crate::node::state_sync::StateSyncStatus;
-use crate::node::{Node, fresh_rng, now};
-use crate::sign;
-use crate::telemetry::metrics::{Metrics, hsm::MeteredHsm};
-use log_check::UnverifiedLog;
-use startup_bundle::StartupBundle;
-use store::WritableStore;
-
-use crate::node::logged_decisions::LoggedDecisions;
-use crate::node::vaults::Vaults;
+use crate::node::Node;
+use crate::randomness::fresh_rng;
+use crate::state::replicas::Replication;
+use crate::state::{CoreParts, disk};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::hsm::MeteredHsm;
 use anyhow::{Context as _, bail};
+use log_check::UnverifiedLog;
 use prost::Message as _;
 use rand::Rng as _;
+use startup_bundle::StartupBundle;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use store::WritableStore;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::ports::hsm::Hsm;
 use tally_domain::ports::store::{Store, Write, WriteBatch};
@@ -76,9 +52,7 @@ use tally_policy::Bundle;
 use tally_replica::Replica;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::fence::PeerRecord;
-use tally_signer::presign::Pool;
 use tally_signer::state_sync;
-use tally_store::SqliteStore;
 
 /// Runs the startup checks and builds the node's state. Also returns the older part of the audit log, which is verified
 /// while the node serves. `owned` is the store of a replica that has taken over.
@@ -123,10 +97,9 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
     let peers = Peers::new(&config.name, &roster, &tls)?;
     let owner = |ownership| Replication::Owner { ownership, follower_batches: 0.into() };
     let replication = writable.ownership.map_or(Replication::Standalone, owner);
-    let parts =
-        NodeParts { store, replication, hsm, tls: tls.clone(), bundle, boot, earlier_starts, peers, backups, metrics };
-    let node = load(config, parts)?;
-    checkpoint::note(&node).await.context("cannot sign a checkpoint of the audit log")?;
+    let parts = CoreParts { config, boot, replication, hsm, peers, metrics, bundle };
+    let node = Node::load(store, parts, tls.clone(), backups, earlier_starts)?;
+    checkpoint::note(&node.log).await.context("cannot sign a checkpoint of the audit log")?;
     node.peers.load_fences(&*node.store).context("cannot read the stored fencing state of peers")?;
     Ok((Arc::new(node), tls, unverified))
 }
@@ -140,95 +113,17 @@ fn build_follower(
     bundle: Arc<Bundle>,
     (owner, revision): (Arc<OwnerLink>, u64),
 ) -> anyhow::Result<Node> {
-    let parts = NodeParts {
-        store: replica.store.clone(),
+    let backups = Backups::new(&config)?;
+    let parts = CoreParts {
         replication: Replication::Follower { owner, revision },
         hsm: hsm.clone(),
-        tls: tls.clone(),
         bundle,
         boot: uncertified(&config, replica.store.incarnation()?).certify(String::new(), Vec::new()),
-        earlier_starts: Vec::new(),
         peers: Peers::default(),
-        backups: Backups::new(&config)?,
+        config,
         metrics: Arc::default(),
     };
-    load(config, parts)
-}
-
-/// The parts of a node that are not loaded from its store.
-struct NodeParts {
-    store: Arc<SqliteStore>,
-    replication: Replication,
-    hsm: Arc<dyn Hsm>,
-    tls: Tls,
-    bundle: Arc<Bundle>,
-    boot: BootIdentity,
-    earlier_starts: Vec<Start>,
-    peers: Peers,
-    backups: Backups,
-    metrics: Arc<Metrics>,
-}
-
-/// Loads the node's in-memory state from the store.
-fn load(config: Config, parts: NodeParts) -> anyhow::Result<Node> {
-    let NodeParts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
-    let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
-    let (keys, bans) = (Keys::load(&*store)?, Bans::load(&*store)?);
-    let checks = Checks::load(&*store, &keys)?;
-    let hsm_keys = HsmKeys::load(&*store)?;
-    let keks = Keks::load(&*store)?;
-    let (freezes, retirements) = (Freezes::load(&*store)?, KeyRetirements::load(&*store)?);
-    let last_signed = LastSigned::load(&*store).context("cannot read the end of the audit log")?;
-    let fences = Fences::load(&*store, &config.name, bundle.roster())
-        .context("cannot read the stored audit log positions that peers have signed")?;
-    let recovering = AtomicBool::new(!fences.may_resume());
-    Ok(Node {
-        presignatures: Arc::new(Pool::new(config.name.clone(), config.signing.presignatures.into())),
-        config,
-        state_sync: StateSyncStatus::load(&*store)?,
-        bundles: Bundles::new(bundle),
-        boot: Arc::new(boot),
-        store,
-        replication,
-        hsm,
-        keys,
-        bans,
-        checks,
-        epochs: Default::default(),
-        shares: Shares::default(),
-        backups,
-        hsm_keys,
-        keks,
-        vaults,
-        sinks,
-        activity: Default::default(),
-        hsm_backups: HsmBackups::default(),
-        freezes,
-        retirements,
-        approvals: Approvals::default(),
-        tls,
-        connections: Connections::new(metrics.clone()),
-        peers,
-        fences,
-        vouchers: Default::default(),
-        earlier_starts,
-        last_written: LastWritten::default(),
-        sessions: Arc::default(),
-        contents: Contents::default(),
-        inflight: Arc::default(),
-        budget_search: tokio::sync::Mutex::default(),
-        holds: Arc::default(),
-        buckets: BucketCache::default(),
-        named_buckets: NamedBuckets::default(),
-        logged_decisions: LoggedDecisions::default(),
-        checkpoints: Checkpoints::default(),
-        load: Arc::new(Load::new(metrics.clone())),
-        metrics,
-        reload: LastReload::default(),
-        last_signed,
-        started_at: now(),
-        recovering,
-    })
+    Node::load(replica.store.clone(), parts, tls.clone(), backups, Vec::new())
 }
 
 fn uncertified(config: &Config, incarnation: Incarnation) -> UncertifiedBootKey {

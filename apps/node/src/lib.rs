@@ -6,43 +6,26 @@
 //!
 //! Each folder holds one concept and uses only the folders after it in the order of `cargo xtask tidy`.
 
-mod activity;
 mod api;
-mod approval;
-mod backup;
 mod boot;
-mod bundle;
 mod clock;
 pub mod config;
-mod console;
-mod disk;
-mod events;
-mod freeze;
-mod hsm_backup;
-mod json_rpc;
-mod kek;
-mod key;
-mod limits;
-mod log;
+mod features;
 mod net;
 mod node;
-mod peers;
 mod pipeline;
 mod randomness;
-mod request;
-mod sign;
+mod state;
 mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timings;
-mod vault;
-mod wire;
 
 pub use boot::memory::{prevent_swapping, swap_risk};
 pub use boot::restore::{RestoreReport, request_restore, restore};
 pub use boot::store_move::{Destination, MoveReport, move_store};
 pub use boot::{accept_restore, check_config, init_identity, lift_ban, load_bundle, needs_restart, run};
-pub use bundle::consents::{accept_change, withdraw_change};
-pub use key::shares::repair::{accept_repair, withdraw_repair};
+pub use features::bundle::consents::{accept_change, withdraw_change};
+pub use features::shares::repair::{accept_repair, withdraw_repair};
 pub use telemetry::scrub::scrubbed_stderr;
 pub use telemetry::{metrics, traces};

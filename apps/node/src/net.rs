@@ -18,6 +18,7 @@ pub mod owner;
 pub mod relay;
 pub mod tls;
 pub mod typed_errors;
+pub mod wire;
 
 /// Completes when the node receives a signal to stop.
 pub async fn stop_signal() {

@@ -2,18 +2,20 @@
 //! work, record the outcome, respond. [`run`] drives it for every action except threshold signing. Each action supplies
 //! an admission function and its [`Work`].
 
+pub mod approval;
+pub mod limits;
 pub mod majority;
+pub mod request;
 mod running;
+pub mod state;
 mod verify;
 
 pub use running::RunningRequest;
 pub use verify::{Call, Request};
 
-use crate::approval;
-use crate::limits::home;
 use crate::net::deadline;
-use crate::node::Node;
-use crate::request::{self, decisions};
+use limits::home;
+use request::decisions;
 use running::UnloggedPermit;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +53,8 @@ pub enum LogPermit {
 
 /// The work of one action at this node.
 pub trait Work: Sized + Send {
+    /// The state and handles of the feature that the action belongs to.
+    type Context;
     /// The action in the form that the policy evaluates.
     type Operation: Operation + Send + Sync;
     /// The answer to the client.
@@ -62,18 +66,18 @@ pub trait Work: Sized + Send {
     const LOG_PERMIT: LogPermit = LogPermit::First;
 
     /// Readies the state that the decision reads: fetches it from peers, or locks it until the request ends.
-    fn prepare<'a>(_node: &'a Arc<Node>, _intent: &Intent) -> impl Future<Output = ActionLock<'a>> + Send {
+    fn prepare<'a>(_ctx: &'a Arc<Self::Context>, _intent: &Intent) -> impl Future<Output = ActionLock<'a>> + Send {
         async { None }
     }
 
     /// Returns the response to a repeated intent that completed earlier with this `result`. With `None`, the request is
     /// decided and executed again: secrets are not stored, and the client may have lost the right to see them.
-    fn repeat(node: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal>;
+    fn repeat(ctx: &Self::Context, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal>;
 
     /// Does the work, records the outcome with [`RunningRequest::record`], and returns the response.
     fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<Self::Context>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> impl Future<Output = Result<Self::Response, Refusal>> + Send;
@@ -90,31 +94,32 @@ pub trait Work: Sized + Send {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.
 pub async fn run<W: Work>(
+    feature: &Arc<W::Context>,
     request: Request,
-    admit: impl FnMut(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+    admit: impl FnMut(&W::Context, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
 ) -> Result<W::Response, Refusal> {
-    let node = &request.node.clone();
+    let ctx = &request.ctx.clone();
     let stages = async {
         let intent = request.opened.intent();
-        let guard = node.inflight.take(&intent.tenant, intent.request_id).await;
+        let guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
         deadline::check()?;
-        let _turn = W::prepare(node, intent).await;
-        let previous_result = request.or_log(request::stored_result(node, &request.opened)).await?;
+        let _turn = W::prepare(feature, intent).await;
+        let previous_result = request.or_log(request::stored_result(ctx, &request.opened)).await?;
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
         // batch, so only the owner may serve it.
         if previous_result.is_some() {
-            node.check_owner()?;
+            ctx.check_owner()?;
         }
         if let Some(result) = &previous_result
-            && let Some(response) = W::repeat(node, intent, result)?
+            && let Some(response) = W::repeat(feature, intent, result)?
         {
             return Ok(response);
         }
-        let (permit, work) = decide(&request, previous_result.as_deref(), admit).await?;
+        let (permit, work) = decide::<W>(feature, &request, previous_result.as_deref(), admit).await?;
         let (started, unlogged) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
         let was_approved = !started.approvals().is_empty();
         let running = RunningRequest { request, previous_result, unlogged, was_approved, guard: Arc::new(guard) };
-        let refusal = match work.work(node, started, &running).await {
+        let refusal = match work.work(feature, started, &running).await {
             Err(refusal) if W::is_refusal(refusal.reason) => refusal,
             outcome => return outcome,
         };
@@ -126,49 +131,48 @@ pub async fn run<W: Work>(
 /// Decides the request with the approvals that this node has. A request that lacks approvals becomes pending. Other
 /// denials are logged.
 async fn decide<W: Work>(
-    Request { node, opened, origin }: &Request,
+    feature: &W::Context,
+    Request { ctx, opened, origin }: &Request,
     previous_result: Option<&[u8]>,
-    mut admit: impl FnMut(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+    mut admit: impl FnMut(&W::Context, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
 ) -> Admitted<W> {
     let admitted = if W::Operation::SUPPORTS_APPROVAL {
-        approval::decide_with_approvals(node, opened, |opened| admit(node, opened, previous_result)).await
+        approval::decide_with_approvals(ctx, opened, |opened| admit(feature, opened, previous_result)).await
     } else {
-        admit(node, opened.clone(), previous_result)
+        admit(feature, opened.clone(), previous_result)
     };
     // A completed request cannot become pending again, so a denial now is final.
     let may_need_approval = W::Operation::SUPPORTS_APPROVAL && previous_result.is_none();
     match admitted {
         Ok(admitted) => Ok(admitted),
         // A follower's state may be stale, so the owner replica decides again.
-        Err(refusal) if node.replication.is_follower() => Err(refusal),
+        Err(refusal) if ctx.replication.is_follower() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
-        Err(refusal) if may_need_approval => {
-            Err(approval::queue_or_refuse(node, opened, origin.clone(), refusal).await)
-        }
-        Err(refusal) => Err(decisions::log_refusal(node, opened, origin.clone(), refusal).await),
+        Err(refusal) if may_need_approval => Err(approval::queue_or_refuse(ctx, opened, origin.clone(), refusal).await),
+        Err(refusal) => Err(decisions::log_refusal(ctx, opened, origin.clone(), refusal).await),
     }
 }
 
 /// Logs the policy decision, unless that is deferred to the final write. Then reserves budget on every matching limit.
 async fn reserve_limits<A: Operation>(
-    Request { node, opened, origin }: &Request,
+    Request { ctx, opened, origin }: &Request,
     permit: Permit<A>,
     log: LogPermit,
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
-    let (work, summary) = (permit.work(), permit.summary(&node.bundle()));
+    let (work, summary) = (permit.work(), permit.summary(&ctx.bundle()));
     if !work.charges().is_empty() || !permit.approvals().is_empty() {
-        node.check_owner()?;
+        ctx.check_owner()?;
     }
     if log == LogPermit::WithOutcome && work.charges().is_empty() {
         let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
         return Ok((permit.start_uncharged()?, Some(unlogged)));
     }
-    home::log_permit(node, opened, origin.clone(), work, &summary).await?;
-    let clearance = match home::certify(node, opened, work, permit.operation().home_facts()).await {
+    home::log_permit(ctx, opened, origin.clone(), work, &summary).await?;
+    let clearance = match home::certify(ctx, opened, work, permit.operation().home_facts()).await {
         Ok(clearance) => clearance,
-        Err(refusal) => return Err(home::log_refusal(node, opened, origin.clone(), refusal, work).await),
+        Err(refusal) => return Err(home::log_refusal(ctx, opened, origin.clone(), refusal, work).await),
     };
-    home::log_budget_available(node, opened, origin, work, &summary).await?;
+    home::log_budget_available(ctx, opened, origin, work, &summary).await?;
     Ok((permit.start(clearance)?, None))
 }
 
@@ -178,12 +182,13 @@ async fn reserve_limits<A: Operation>(
 /// # Errors
 /// A [`Refusal`].
 pub async fn join<W: Work>(
+    feature: &Arc<W::Context>,
     request: &Request,
-    admit: impl FnOnce(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+    admit: impl FnOnce(&W::Context, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
 ) -> Result<ClearedPermit<W::Operation>, Refusal> {
-    let Request { node, opened, origin } = request;
-    let (permit, _) = request.or_log(admit(node, opened.clone(), None)).await?;
-    home::log_permit(node, opened, origin.clone(), permit.work(), &permit.summary(&node.bundle())).await?;
-    approval::store_approvals(node, opened, permit.approvals()).await?;
+    let Request { ctx, opened, origin } = request;
+    let (permit, _) = request.or_log(admit(feature, opened.clone(), None)).await?;
+    home::log_permit(ctx, opened, origin.clone(), permit.work(), &permit.summary(&ctx.bundle())).await?;
+    approval::store_approvals(ctx, opened, permit.approvals()).await?;
     permit.start_uncharged()
 }

@@ -1,9 +1,9 @@
 //! Exposes this crate's private decoders to the fuzz targets.
 
-use crate::api::parse_cursor;
-use crate::json_rpc::{Body, Call, Item, response};
+use crate::api::grpc::parse_cursor;
+use crate::api::json_rpc::{Body, Call, Item, response};
+use crate::features::vault;
 use crate::net::caller::Caller;
-use crate::vault;
 use serde_json::Value;
 use std::time::Duration;
 use tally_chains::TransactionRequest;

@@ -17,7 +17,6 @@ pub use call::Call;
 pub use message::{Body, Item, response};
 
 use crate::config::Rpc;
-use crate::net::caller::Caller;
 use crate::net::connections::{Connections, accept};
 use crate::net::http::serve_connection;
 use crate::net::tls::Tls;

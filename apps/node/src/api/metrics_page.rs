@@ -2,12 +2,11 @@
 
 mod host;
 
-use crate::api::earliest_expiries;
-use crate::backup;
+use crate::api::grpc::{self, earliest_expiries};
+use crate::features::shares::{KeyHealth, count_by_health};
+use crate::features::{backup, sign};
 use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
 use crate::node::Node;
-use crate::peers::shares::{KeyHealth, count_by_health};
-use crate::sign;
 use crate::telemetry::metrics::names;
 use axum::Router;
 use axum::body::Body;
@@ -97,12 +96,12 @@ impl MetricsPage {
 
     /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
     fn update_sinks(&self) {
-        let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
+        let (sinks, metrics) = (grpc::sinks(&self.node), &self.node.metrics);
         let mut exported = self.sinks.lock();
         exported.extend(sinks.iter().map(|sink| sink.name.clone()));
         for name in exported.iter() {
             let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();
-            let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::node::now().0.saturating_sub(sink.oldest_ms) };
+            let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::clock::now().0.saturating_sub(sink.oldest_ms) };
             metrics.set(&names::SINK_BEHIND, &[name], u64_value(sink.behind_leaves));
             metrics.set(&names::SINK_LAG, &[name], seconds(age_ms));
             metrics.set(&names::SINK_PAUSED, &[name], flag(sink.paused));
@@ -117,9 +116,9 @@ impl MetricsPage {
         set(&names::CALLS_PENDING, usize_value(calls));
         set(&names::CALLS_QUEUED, usize_value(queued));
         set(&names::CALLS_LIMIT, usize_value(node.load.concurrency_limit()));
-        set(&names::SESSIONS, usize_value(node.sessions.count()));
-        set(&names::REQUESTS, usize_value(node.inflight.count()));
-        set(&names::LAST_SIGNATURE, node.last_signed.latest().map_or(0.0, |at| seconds(at.0)));
+        set(&names::SESSIONS, usize_value(node.sign.sessions().count()));
+        set(&names::REQUESTS, usize_value(node.inflight().count()));
+        set(&names::LAST_SIGNATURE, node.last_signed().latest().map_or(0.0, |at| seconds(at.0)));
         set(&names::KEYS, usize_value(node.keys.all().len() + node.hsm_keys.all().len()));
         set(&names::BANS, usize_value(node.bans.all().len()));
         set(&names::FREEZES, usize_value(node.freezes.ledger().in_force().count()));
@@ -142,7 +141,7 @@ impl MetricsPage {
             set(&names::PENDING_APPROVAL, usize_value(waiting.len()));
         }
         // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
-        let interrupted = sign::pending_checks::interrupted(node);
+        let interrupted = sign::pending_checks::interrupted(&node.sign);
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
@@ -160,7 +159,7 @@ impl MetricsPage {
     }
 
     fn update_pool(&self) {
-        let (metrics, stocks) = (&self.node.metrics, self.node.presignatures.levels());
+        let (metrics, stocks) = (&self.node.metrics, self.node.sign.presignatures().levels());
         let sum = |part: fn(&PoolLevel) -> usize| usize_value(stocks.values().map(part).sum());
         metrics.set(&names::PRESIGNATURES, &["node"], sum(|stock| stock.ready));
         metrics.set(&names::PRESIGNATURES, &["peer"], sum(|stock| stock.for_peers));
@@ -168,7 +167,7 @@ impl MetricsPage {
     }
 
     fn update_shares(&self) {
-        let (keys, lost) = count_by_health(&self.node);
+        let (keys, lost) = count_by_health(&self.node.shares);
         for health in KeyHealth::ALL {
             let count = keys.get(&health).copied().unwrap_or_default();
             self.node.metrics.set(&names::KEYS_BY_SIGNERS, &[health.as_str()], usize_value(count));
@@ -180,11 +179,16 @@ impl MetricsPage {
     }
 
     fn update_backups(&self) {
-        let backups = backup::status::report(&self.node, |_| true);
+        let backups = backup::status::report(&self.node.backup, |_| true);
         let set = |metric, value: f64| self.node.metrics.set(metric, &[], value);
         set(&names::BACKUPS_NEEDED, u64_value(backups.item_count));
         set(&names::BACKUPS_MISSING, u64_value(backups.missing_count));
-        let lag = self.node.backups.target().map(|_| self.node.hsm_backups.lag_ms(self.node.started_at));
+        let lag = self
+            .node
+            .backup
+            .backups()
+            .target()
+            .map(|_| self.node.hsm_backup.hsm_backups().lag_ms(self.node.started_at));
         set(&names::HSM_BACKUP_LAG, seconds(lag.unwrap_or(0)));
         set(&names::BACKUPS_OLD, u64_value(backups.old_count));
         set(&names::BACKUP_FAULTS, usize_value(backups.faults.len()));

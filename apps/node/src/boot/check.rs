@@ -3,13 +3,10 @@
 //!
 //! The check does not log in to the HSM, which counts wrong PINs. `tally hsm doctor` tests the PIN.
 
-use crate::boot::hsm;
-use crate::boot::startup_bundle;
-use crate::config;
-use crate::config::{Config, Isolation};
-use crate::json_rpc;
-use crate::net::tls;
-use crate::net::tls::Tls;
+use crate::api::json_rpc;
+use crate::boot::{hsm, startup_bundle};
+use crate::config::{self, Config, Isolation};
+use crate::net::tls::{self, Tls};
 use anyhow::{Context as _, anyhow, ensure};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -39,10 +36,10 @@ pub fn check_config(file: &Path) -> Vec<String> {
         outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_backup_dir(&config)]);
     }
     outcomes.extend(config.rpc.as_ref().map(|rpc| check_rpc(&config, rpc, bundle)));
-    outcomes.extend(config.console.as_ref().map(crate::console::check));
+    outcomes.extend(config.console.as_ref().map(crate::api::console::check));
     outcomes
         .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
-    outcomes.extend(config.sinks.iter().map(|sink| crate::events::check(sink, &config.name)));
+    outcomes.extend(config.sinks.iter().map(|sink| crate::features::events::check(sink, &config.name)));
     outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
 }
 

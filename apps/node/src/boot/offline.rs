@@ -2,9 +2,9 @@
 
 use super::peer_record;
 use super::store::WritableStore;
+use crate::clock::now;
 use crate::config::Config;
-use crate::disk;
-use crate::node::now;
+use crate::state::disk;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use tally_audit::{Event, EventBody};

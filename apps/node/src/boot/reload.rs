@@ -2,12 +2,13 @@
 //! in use. The error is reported until a reload succeeds.
 
 use crate::boot::load_bundle;
+use crate::clock::now;
 use crate::config::Config;
-use crate::events;
+use crate::features::events;
 use crate::net::links::Peers;
 use crate::net::tls::Tls;
+use crate::node::Node;
 use crate::node::reload::ReloadOutcome;
-use crate::node::{Node, now};
 use crate::telemetry::metrics::names::RELOAD_FAILED;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
         let sinks = reload_sinks(&node).await;
         let (task_node, tls) = (node.clone(), tls.clone());
         // The lock prevents a roster change during the reload.
-        let _learning = node.bundles.write_lock().await;
+        let _lock = node.bundles.proposals().write_lock().await;
         // File reads block, so use a blocking thread. The panic hook logs any panic.
         let _ = tokio::task::spawn_blocking(move || reload(&task_node, &tls, sinks)).await;
     }
@@ -37,7 +38,7 @@ async fn reload_sinks(node: &Arc<Node>) -> anyhow::Result<()> {
     let config = tokio::task::spawn_blocking(move || Config::load(&file))
         .await
         .context("the task that reads the configuration file crashed")?;
-    events::reload(node, config?.sinks).await
+    events::reload(&node.events, config?.sinks).await
 }
 
 fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {

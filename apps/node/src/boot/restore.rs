@@ -7,10 +7,10 @@ use super::boot;
 use super::hsm::create_sealing_key;
 use super::store::WritableStore;
 use crate::config::{Config, Mode};
-use crate::hsm_backup;
-use crate::log::checkpoint;
+use crate::features::backup::state::StoredBackup;
+use crate::features::hsm_backup;
+use crate::features::log::checkpoint;
 use crate::node::Node;
-use crate::node::backups::StoredBackup;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ pub async fn restore(
     shares::restore(&context, &mut report).await;
     restore_hsm_keys(&context, allow_older, &mut report).await;
     let node = context.node;
-    checkpoint::note(&node).await.context("cannot sign an audit log checkpoint")?;
+    checkpoint::note(&node.log).await.context("cannot sign an audit log checkpoint")?;
     if report.failed.is_empty() {
         BackupDir::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
         node.hsm.destroy_sealing_key(SEALING_KEY).await?;
@@ -130,7 +130,8 @@ async fn restore_hsm_keys(
     report: &mut RestoreReport,
 ) {
     let own: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let outcomes = match hsm_backup::restore::restore_all(node, backup_dir, &own, grant, allow_older).await {
+    let outcomes = match hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own, grant, allow_older).await
+    {
         Ok(outcomes) => outcomes,
         Err(error) => return report.failed.push(format!("{error:#}")),
     };

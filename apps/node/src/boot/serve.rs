@@ -1,51 +1,38 @@
 //! Runs a node: accepts TLS connections, serves gRPC with reflection and health, does the background work, and stops
 //! cleanly.
 
-use crate::activity;
-use crate::api;
-use crate::api::metrics_page;
-use crate::approval;
-use crate::backup;
-use crate::boot::boot;
-use crate::boot::follow;
+use crate::api::json_rpc::Endpoint;
+use crate::api::{console, grpc, metrics_page};
 use crate::boot::log_check::UnverifiedLog;
-use crate::boot::reload;
 use crate::boot::store::{WritableStore, needs_restart};
 use crate::boot::supervisor::{Supervisor, TaskCrashed};
-use crate::bundle;
+use crate::boot::{boot, follow, reload};
 use crate::config::Config;
-use crate::console;
-use crate::disk;
-use crate::events;
-use crate::freeze;
-use crate::hsm_backup;
-use crate::json_rpc::Endpoint;
-use crate::kek::maintain::KekMaintenance;
-use crate::key;
-use crate::log::checkpoint;
+use crate::features::kek::maintain::KekMaintenance;
+use crate::features::log::checkpoint;
+use crate::features::sign::{approved, pending_checks, presign};
+use crate::features::{
+    activity, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync, vault,
+};
 use crate::net::call_metrics::CallMetricsLayer;
 use crate::net::connections::accept;
 use crate::net::expiry::CertExpiryLayer;
-use crate::net::forwarded_caller;
 use crate::net::gate::StartupGateLayer;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
-use crate::net::stop_signal;
 use crate::net::typed_errors::TypedErrorsLayer;
+use crate::net::{forwarded_caller, stop_signal};
 use crate::node::Node;
-use crate::peers;
-use crate::peers::shares;
-use crate::sign::{approved, pending_checks, presign};
+use crate::pipeline::approval;
+use crate::state::disk;
 use crate::telemetry::traces::TraceLayer;
 use crate::timings::{Task, timings};
-use crate::vault;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::key::KeyState;
 use tally_domain::ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
@@ -116,12 +103,12 @@ async fn renew_lease(node: Arc<Node>) {
 
 async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
     let (node, tls, unverified) = boot(config, owned).await?;
-    hsm_backup::restore::check_finished(&node)?;
+    hsm_backup::restore::check_finished(&node.hsm_backup)?;
     let listener = follow::bind(node.config.listen).await?;
     let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
     tokio::spawn(renew_lease(node.clone()));
     let rpc = Endpoint::open(&node).await?;
-    events::start(&node).await?;
+    events::start(&node.events).await?;
     tokio::spawn(reload::on_hangup(node.clone(), tls.clone()));
     let slots = node.connections.clone();
     let connections = select_all([listener].into_iter().chain(direct).map(|listener| {
@@ -154,26 +141,26 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         .add_service(health_service)
         .add_service(reflection)
         .add_service(reflection_alpha)
-        .add_service(api::signing(node.clone(), limit))
-        .add_service(api::content(node.clone()))
-        .add_service(api::key(node.clone(), limit))
-        .add_service(api::wrap(node.clone()))
-        .add_service(api::token(node.clone()))
-        .add_service(api::freeze(node.clone(), limit))
-        .add_service(api::approval(node.clone(), limit))
-        .add_service(api::activity(node.clone(), limit))
-        .add_service(api::policy(node.clone()))
-        .add_service(api::limits(node.clone(), limit))
-        .add_service(api::audit(node.clone(), limit))
-        .add_service(api::node(node.clone(), limit))
-        .add_service(api::peer(node.clone(), limit))
-        .add_service(api::replica(node.clone()))
-        .serve_with_incoming_shutdown(connections, pending_checks::drain_after(stop, node.clone()));
+        .add_service(grpc::signing(node.clone(), limit))
+        .add_service(grpc::content(node.clone()))
+        .add_service(grpc::key(node.clone(), limit))
+        .add_service(grpc::wrap(node.clone()))
+        .add_service(grpc::token(node.clone()))
+        .add_service(grpc::freeze(node.clone(), limit))
+        .add_service(grpc::approval(node.clone(), limit))
+        .add_service(grpc::activity(node.clone(), limit))
+        .add_service(grpc::policy(node.clone()))
+        .add_service(grpc::limits(node.clone(), limit))
+        .add_service(grpc::audit(node.clone(), limit))
+        .add_service(grpc::node(node.clone(), limit))
+        .add_service(grpc::peer(node.clone(), limit))
+        .add_service(grpc::replica(node.clone()))
+        .serve_with_incoming_shutdown(connections, pending_checks::drain_after(stop, node.sign.clone()));
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
     console::serve(&node).await?;
     // Health checks wait at the gate too, so their status must be set before it opens.
-    api::health::report(&node, &health).await;
+    grpc::health::report(&node, &health).await;
     open.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
@@ -184,8 +171,8 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }
-    events::stop(&node).await;
-    if let Err(refusal) = checkpoint::note(&node).await {
+    events::stop(&node.events).await;
+    if let Err(refusal) = checkpoint::note(&node.log).await {
         tracing::warn!(%refusal, "cannot sign the final audit log checkpoint");
     }
     tracing::info!("stopped");
@@ -199,14 +186,14 @@ fn start_background_tasks(node: &Arc<Node>, health: tonic_health::server::Health
     let mut tasks = Supervisor::default();
     tasks.spawn("state sync", run_state_sync(node.clone(), health));
     tasks.spawn("housekeeping", run_housekeeping(node.clone()));
-    tasks.spawn("vault maintenance", vault::run_maintenance(node.clone()));
-    tasks.spawn("epoch cleanup", key::shares::cleanup::maintain(node.clone()));
-    tasks.spawn("share monitoring", shares::maintain(node.clone()));
-    tasks.spawn("backup", backup::maintain(node.clone()));
-    tasks.spawn("HSM key backup", hsm_backup::maintain(node.clone()));
-    tasks.spawn("key erasure", key::erase::maintain(node.clone()));
-    tasks.spawn("presigning", presign::maintain(node.clone()));
-    tasks.spawn("search index", activity::maintain(node.clone()));
+    tasks.spawn("vault maintenance", vault::run_maintenance(node.vault.clone()));
+    tasks.spawn("epoch cleanup", shares::cleanup::maintain(node.shares.clone()));
+    tasks.spawn("share monitoring", shares::maintain(node.shares.clone()));
+    tasks.spawn("backup", backup::maintain(node.backup.clone()));
+    tasks.spawn("HSM key backup", hsm_backup::maintain(node.hsm_backup.clone(), node.clone()));
+    tasks.spawn("key erasure", retirement::erase::maintain(node.retirement.clone()));
+    tasks.spawn("presigning", presign::maintain(node.sign.clone()));
+    tasks.spawn("search index", activity::maintain(node.activity.clone()));
     tasks
 }
 
@@ -235,8 +222,8 @@ fn begin_shutdown() -> anyhow::Result<()> {
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.
 async fn run_state_sync(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
-    peers::state_sync::run(node.clone()).await;
-    api::health::report(&node, &health).await;
+    state_sync::run(node.sync.clone()).await;
+    grpc::health::report(&node, &health).await;
 }
 
 /// Checks the older part of the log. If it was changed, stops the node.
@@ -254,12 +241,12 @@ async fn catch_up_with_peers(node: &Arc<Node>) {
     // Peers may know that this node was restored from an older copy, and which freezes were imposed while it was down.
     let peers = node.peers.by_reachability();
     futures_util::future::join_all(peers.iter().map(|peer| async {
-        peers::send_heartbeat(node, peer).await;
-        freeze::gossip::fetch(node, peer).await;
+        heartbeat::send_heartbeat(&node.heartbeat, peer).await;
+        freeze::gossip::fetch(&node.freeze, peer).await;
     }))
     .await;
     // Another bundle may have become active meanwhile.
-    bundle::gossip::catch_up_with_all(node).await;
+    bundle::gossip::catch_up_with_all(&node.bundles).await;
 }
 
 /// A gRPC server with limits on each connection.
@@ -291,21 +278,19 @@ async fn run_housekeeping(node: Arc<Node>) {
     let mut kek_maintenance = KekMaintenance::default();
     loop {
         tick.tick().await;
-        node.contents.expire(std::time::Instant::now());
+        node.contents().expire(std::time::Instant::now());
         for peer in node.peers.by_reachability() {
             let node = node.clone();
-            tokio::spawn(async move { peers::send_heartbeat(&node, &peer).await });
+            tokio::spawn(async move { heartbeat::send_heartbeat(&node.heartbeat, &peer).await });
         }
-        for held in node.keys.all().into_iter().filter(|h| h.state == KeyState::Pending) {
-            crate::key::sync_key(&node, &held.record.name).await;
-        }
-        key::names::gossip_names(&node).await;
-        freeze::gossip::gossip_freezes(&node);
-        approved::maintain_pending(&node).await;
+        key::sync_pending(&node.key).await;
+        key::names::gossip_names(&node.key).await;
+        freeze::gossip::gossip_freezes(&node.freeze);
+        approved::maintain_pending(&node.sign).await;
         approval::gossip_pending(&node);
-        bundle::gossip::gossip_bundles(&node);
-        kek_maintenance.round(&node).await;
-        if let Err(refusal) = checkpoint::note(&node).await {
+        bundle::gossip::gossip_bundles(&node.bundles);
+        kek_maintenance.round(&node.kek).await;
+        if let Err(refusal) = checkpoint::note(&node.log).await {
             tracing::warn!(%refusal, "cannot sign an audit log checkpoint");
         }
         node.metrics.count_round(Task::Housekeeping);

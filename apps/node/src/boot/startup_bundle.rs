@@ -2,9 +2,9 @@
 //! first start uses the bundle pinned in the configuration (S-2.4). Development mode can use a directory.
 
 use crate::boot::load_bundle;
-use crate::bundle::BUNDLE_MAX_BYTES;
+use crate::clock::now;
 use crate::config::{Config, Mode, Policy};
-use crate::node::now;
+use crate::features::bundle::BUNDLE_MAX_BYTES;
 use anyhow::{Context as _, bail};
 use std::io::Read as _;
 use tally_domain::Digest;

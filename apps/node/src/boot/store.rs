@@ -2,7 +2,7 @@
 
 use super::hsm;
 use crate::config::{self, Config};
-use crate::events::settings::{read_secret, tls_with_ca};
+use crate::features::events::settings::{read_secret, tls_with_ca};
 use anyhow::Context as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;

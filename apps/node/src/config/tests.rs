@@ -225,7 +225,8 @@ fn renamed_keys_are_accepted_under_both_names() {
         assert_eq!(recovery.backup_dir, Path::new("/backup"));
         let traces: Traces = toml::from_str(&format!("endpoint = 'http://localhost:1'\n{ratio} = 0.5")).unwrap();
         assert_eq!(traces.sample_ratio.0, 0.5);
-        let sink: Sink = toml::from_str(&format!("name = 'chat'\nkind = 'slack'\n{direct} = true")).unwrap();
+        let sink: Sink =
+            toml::from_str(&format!("name = 'chat'\nkind = 'slack'\ntenants = ['*']\n{direct} = true")).unwrap();
         assert!(sink.only_direct_requests);
     }
     assert!(toml::from_str::<Recovery>("key = 'k'\nmedium = 'a'\nbackup_dir = 'b'").is_err());

@@ -3,14 +3,17 @@
 //!
 //! A node where nobody searches pays nothing for the index: it follows the log only for a while after a search.
 
-use crate::disk::commit;
-use crate::events::reader;
-use crate::log::checkpoint;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::events::{EventsContext, reader};
+use crate::features::log::{LogContext, checkpoint};
 use crate::pipeline::Call;
+use crate::pipeline::state::Pipeline;
+use crate::state::disk::commit;
+use crate::state::extends;
 use crate::timings::timings;
+use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tally_activity::{ActivityError, Index, Language, LogRoot, Period, Report, Scope};
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -31,6 +34,31 @@ const FOLLOW_MS: u64 = 4 * 24 * 60 * 60 * 1_000;
 /// Background indexing runs this long, then yields the index to queries and the CPU to signing. Near the end of the log
 /// it pauses longer, so that it reads entries in large batches.
 const WORK_SLICE: Duration = Duration::from_millis(200);
+
+/// The state and handles for searches and reports.
+pub struct ActivityContext {
+    pipeline: Arc<Pipeline>,
+    log: Arc<LogContext>,
+    events: Arc<EventsContext>,
+    /// The search index, which is opened on first use.
+    index: Mutex<Option<Index>>,
+    /// The time of the last query, in Unix milliseconds.
+    queried_at: AtomicU64,
+}
+
+extends!(ActivityContext, pipeline: Pipeline);
+
+impl ActivityContext {
+    pub fn new(pipeline: &Arc<Pipeline>, log: &Arc<LogContext>, events: &Arc<EventsContext>) -> Arc<Self> {
+        Arc::new(Self {
+            pipeline: pipeline.clone(),
+            log: log.clone(),
+            events: events.clone(),
+            index: Mutex::default(),
+            queried_at: AtomicU64::default(),
+        })
+    }
+}
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Limits the running and queued queries, each of which occupies a thread.
@@ -49,14 +77,14 @@ pub struct Indexed<T> {
 /// # Errors
 /// `OVERLOADED`, `STORAGE`, `TAMPERED`; `PARAMETER_RANGE` for a filter that is not valid.
 pub async fn query<T: Send + 'static>(
-    node: &Arc<Node>,
+    ctx: &Arc<ActivityContext>,
     run_query: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
 ) -> Result<Indexed<T>, Refusal> {
-    node.activity.queried_at.store(now().0, Ordering::Relaxed);
-    let (permit, node) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
+    ctx.queried_at.store(now().0, Ordering::Relaxed);
+    let (permit, ctx) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, ctx.clone());
     let work = move || {
         let _place = permit;
-        catch_up(&node, timings().index_catch_up, |index, behind| {
+        catch_up(&ctx, timings().index_catch_up, |index, behind| {
             Ok(Indexed { found: run_query(index, behind)?, behind })
         })
     };
@@ -64,16 +92,16 @@ pub async fn query<T: Send + 'static>(
 }
 
 fn catch_up<T>(
-    node: &Arc<Node>,
+    ctx: &Arc<ActivityContext>,
     time: Duration,
     then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
 ) -> Result<T, ActivityError> {
-    let (path, until) = (node.config.data_dir.join(FILE), Instant::now() + time);
-    let mut cached = node.activity.index.lock();
+    let (path, until) = (ctx.config.data_dir.join(FILE), Instant::now() + time);
+    let mut cached = ctx.index.lock();
     let index = cached.take().map_or_else(|| Index::open(&path), Ok)?;
     let index = cached.insert(index);
     let all = tally_events::Filter::new(&[], &[]).map_err(|_| Refusal::from(Reason::Bug))?;
-    let (mut reader, end) = (reader(node, all), node.sinks.outbox.log_end().map_err(Refusal::from)?);
+    let (mut reader, end) = (reader(&ctx.events, all), ctx.events.sinks().outbox.log_end().map_err(Refusal::from)?);
     let outcome = loop {
         match index.catch_up(&mut reader, end) {
             Ok(read) if read < end && Instant::now() < until => {}
@@ -89,13 +117,13 @@ fn catch_up<T>(
 }
 
 /// Follows the log while the index is in use, until the node stops.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain(ctx: Arc<ActivityContext>) {
     loop {
-        let (task_node, mut pause) = (node.clone(), IDLE_PAUSE);
-        if now().minus(FOLLOW_MS).0 < node.activity.queried_at.load(Ordering::Relaxed) {
+        let (task_ctx, mut pause) = (ctx.clone(), IDLE_PAUSE);
+        if now().minus(FOLLOW_MS).0 < ctx.queried_at.load(Ordering::Relaxed) {
             // Errors are ignored here. The next query hits the same error and reports it.
             let turn =
-                tokio::task::spawn_blocking(move || catch_up(&task_node, WORK_SLICE, |_, behind| Ok(behind))).await;
+                tokio::task::spawn_blocking(move || catch_up(&task_ctx, WORK_SLICE, |_, behind| Ok(behind))).await;
             pause = if matches!(turn, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
         }
         tokio::time::sleep(pause).await;
@@ -107,7 +135,7 @@ pub async fn maintain(node: Arc<Node>) {
 /// # Errors
 /// As [`query`]; `HSM`.
 pub async fn report(
-    node: &Arc<Node>,
+    ctx: &Arc<ActivityContext>,
     scope: Scope,
     period: Period,
     language: Language,
@@ -115,10 +143,10 @@ pub async fn report(
     if period.since >= period.until {
         return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
     }
-    let ((size, note), name) = (checkpoint::note(node).await?, origin(&node.boot.cluster, node.name()));
-    let signed = Checkpoint::verify(&note, &name, &name, &node.hsm.identity()).map_err(|_| Reason::Tampered)?;
-    let root = LogRoot { node: node.name().clone(), size, root: signed.root, checkpoint: note };
-    query(node, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
+    let ((size, note), name) = (checkpoint::note(&ctx.log).await?, origin(&ctx.boot.cluster, ctx.name()));
+    let signed = Checkpoint::verify(&note, &name, &name, &ctx.hsm.identity()).map_err(|_| Reason::Tampered)?;
+    let root = LogRoot { node: ctx.name().clone(), size, root: signed.root, checkpoint: note };
+    query(ctx, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
         .await
 }
 
@@ -126,13 +154,13 @@ pub async fn report(
 ///
 /// # Errors
 /// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
-pub async fn record_outcome(Call { node, client, envelope }: Call) -> Result<(), Refusal> {
-    let (bundle, range) = (node.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
+pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), Refusal> {
+    let (bundle, range) = (ctx.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
     Outcome::read_checked(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
     let outcome = Outcome::verify(&envelope, bundle.roster())
         .filter(|outcome| outcome.client == client)
         .ok_or(Reason::IntentSignature)?;
-    let row = node.store.request(&outcome.tenant, &outcome.request_id)?;
+    let row = ctx.store.request(&outcome.tenant, &outcome.request_id)?;
     let row =
         row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
@@ -146,10 +174,10 @@ pub async fn record_outcome(Call { node, client, envelope }: Call) -> Result<(),
         Err(Refusal::new(Reason::CardInText).with("field", "transaction"))
     } else {
         commit(
-            &node,
+            &ctx,
             WriteBatch {
                 writes: Vec::new(),
-                log_entries: vec![node.log_entry(EventBody::OutcomeReported { outcome: envelope })],
+                log_entries: vec![ctx.log_entry(EventBody::OutcomeReported { outcome: envelope })],
             },
         )
         .await

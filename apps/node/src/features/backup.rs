@@ -3,16 +3,20 @@
 mod obsolete;
 pub mod peers;
 mod scan;
+pub mod state;
 pub mod status;
 
-use crate::disk::commit;
-use crate::disk::failpoint::{Failpoint, Moment};
-use crate::node::backups::{BackupTarget, StoredBackup};
-use crate::node::{Node, fresh_rng, now};
+use crate::clock::now;
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
+use crate::state::disk::failpoint::{Failpoint, Moment};
+use crate::state::{Core, extends};
 use crate::timings::{Task, timings};
 use anyhow::Context as _;
 use prost::Message as _;
+use state::{BackupTarget, Backups, StoredBackup};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tally_audit::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -26,14 +30,43 @@ use tokio::time::Instant;
 /// indefinitely.
 const BACKUP_DIR_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The state and handles for backups of shares.
+pub struct BackupContext {
+    core: Arc<Core>,
+    backups: Backups,
+    coverage_changes: AtomicU64,
+}
+
+extends!(BackupContext, core: Core);
+
+impl BackupContext {
+    pub fn new(core: &Arc<Core>, backups: Backups) -> Arc<Self> {
+        Arc::new(Self { core: core.clone(), backups, coverage_changes: AtomicU64::default() })
+    }
+
+    /// The backup directory, the recovery key and the backup status.
+    pub fn backups(&self) -> &Backups {
+        &self.backups
+    }
+
+    /// Counts the changes in which keys are backed up, since startup.
+    pub fn coverage_changes(&self) -> u64 {
+        self.coverage_changes.load(Ordering::Relaxed)
+    }
+
+    fn count_coverage_change(&self) {
+        self.coverage_changes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 /// Encrypts a draft to the recovery key, writes it to the backup directory and reads it back.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.
-pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<StoredBackup, Refusal> {
-    with_backup_dir(node, |node, target| write(node, target, draft)).await.map_err(|error| {
+pub async fn store(ctx: &Arc<BackupContext>, draft: Draft) -> Result<StoredBackup, Refusal> {
+    with_backup_dir(ctx, |ctx, target| write(ctx, target, draft)).await.map_err(|error| {
         tracing::error!(error = format!("{error:#}"), "cannot write a backup");
-        Refusal::new(Reason::BackupFailed).with("node", node.name().as_str())
+        Refusal::new(Reason::BackupFailed).with("node", ctx.name().as_str())
     })
 }
 
@@ -41,9 +74,9 @@ pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<StoredBackup, Refus
 ///
 /// # Errors
 /// As [`with_backup_dir`].
-pub async fn discard(node: &Arc<Node>, file: String) -> anyhow::Result<()> {
-    with_backup_dir(node, move |node, target| {
-        Ok(target.backup_dir.discard(&file).map(|()| scan::record_file(node, &file, None))?)
+pub async fn discard(ctx: &Arc<BackupContext>, file: String) -> anyhow::Result<()> {
+    with_backup_dir(ctx, move |ctx, target| {
+        Ok(target.backup_dir.discard(&file).map(|()| scan::record_file(ctx, &file, None))?)
     })
     .await
 }
@@ -53,33 +86,31 @@ pub async fn discard(node: &Arc<Node>, file: String) -> anyhow::Result<()> {
 /// # Errors
 /// Those of `work`; when no backup directory is configured, or it times out.
 pub async fn with_backup_dir<T: Send + 'static>(
-    node: &Arc<Node>,
-    work: impl FnOnce(&Node, &BackupTarget) -> anyhow::Result<T> + Send + 'static,
+    ctx: &Arc<BackupContext>,
+    work: impl FnOnce(&BackupContext, &BackupTarget) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let (target, node) = (
-        node.backups.target().context("the node has no [recovery] section in its configuration")?.clone(),
-        node.clone(),
-    );
+    let (target, ctx) =
+        (ctx.backups.target().context("the node has no [recovery] section in its configuration")?.clone(), ctx.clone());
     let done = async {
-        let busy = node.backups.io_lock.clone().lock_owned().await;
+        let busy = ctx.backups.io_lock.clone().lock_owned().await;
         tokio::task::spawn_blocking(move || {
             let _busy = busy;
-            work(&node, &target)
+            work(&ctx, &target)
         })
         .await?
     };
     tokio::time::timeout(BACKUP_DIR_TIMEOUT, done).await?
 }
 
-fn write(node: &Node, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
-    scan::prepare(node, target)?;
+fn write(ctx: &BackupContext, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
+    scan::prepare(ctx, target)?;
     let backup = Backup::seal(draft, &target.key, now(), &mut fresh_rng())?;
     let failpoints = [Failpoint::BACKUP, Failpoint::of_backup(backup.label.kind)];
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::Before));
     target.backup_dir.write(&backup)?;
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::After));
     let stored = StoredBackup::of(backup.file_name(), &backup);
-    scan::record_file(node, &stored.file, Some((target.backup_dir.stamp(&stored.file), Ok(stored.clone()))));
+    scan::record_file(ctx, &stored.file, Some((target.backup_dir.stamp(&stored.file), Ok(stored.clone()))));
     Ok(stored)
 }
 
@@ -89,68 +120,68 @@ fn write(node: &Node, target: &BackupTarget, draft: Draft) -> anyhow::Result<Sto
 ///
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
-pub async fn share(node: &Arc<Node>, record: &KeyRecord, share: &BareShare) -> Result<(), Refusal> {
-    if node.backups.target().is_none() {
+pub async fn share(ctx: &Arc<BackupContext>, record: &KeyRecord, share: &BareShare) -> Result<(), Refusal> {
+    if ctx.backups.target().is_none() {
         return Ok(());
     }
     let StoredBackup { digest, recovery_key, .. } =
-        store(node, share::draft(record, node.name(), share.scalar())).await?;
+        store(ctx, share::draft(record, ctx.name(), share.scalar())).await?;
     let body = EventBody::BackedUp { key: record.name.clone(), epoch: record.epoch, file: digest, recovery_key };
-    commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(body)] }).await
+    commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![ctx.log_entry(body)] }).await
 }
 
 /// Writes missing backups until the runtime stops. This covers keys older than the recovery key, quorum certificates,
 /// and lost or corrupt files.
-pub async fn maintain(node: Arc<Node>) {
-    let Some(target) = node.backups.target() else { return };
+pub async fn maintain(ctx: Arc<BackupContext>) {
+    let Some(target) = ctx.backups.target() else { return };
     let (mut scanner, mut retried) = (scan::Scanner::default(), Instant::now());
     loop {
-        if scanner.run(&node, target).await {
+        if scanner.run(&ctx, target).await {
             let retry = retried.elapsed() >= timings().backup_retry;
             if retry {
                 retried = Instant::now();
             }
-            for held in node.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
+            for held in ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
                 let name = &held.record.name;
                 if retry
-                    || !node.backups.inventory().failed.contains_key(name)
-                    || has_backup(&node, Kind::Share, &held.record)
+                    || !ctx.backups.inventory().failed.contains_key(name)
+                    || has_backup(&ctx, Kind::Share, &held.record)
                 {
-                    match write_missing(&node, &held.record).await {
-                        Ok(()) => node.backups.inventory().failed.remove(name),
-                        Err(refusal) => node.backups.inventory().failed.insert(name.clone(), refusal.to_string()),
+                    match write_missing(&ctx, &held.record).await {
+                        Ok(()) => ctx.backups.inventory().failed.remove(name),
+                        Err(refusal) => ctx.backups.inventory().failed.insert(name.clone(), refusal.to_string()),
                     };
                 }
             }
         }
-        node.metrics.count_round(Task::Backup);
+        ctx.metrics.count_round(Task::Backup);
         tokio::time::sleep(timings().backup).await;
     }
 }
 
-fn has_backup(node: &Node, kind: Kind, record: &KeyRecord) -> bool {
-    node.backups.find(&share::label(kind, record, node.name())).is_some()
+fn has_backup(ctx: &BackupContext, kind: Kind, record: &KeyRecord) -> bool {
+    ctx.backups.find(&share::label(kind, record, ctx.name())).is_some()
 }
 
 /// Writes the missing backups of one key. A node without a share also writes the quorum certificate, which shows that
 /// its earlier backups are from an older epoch.
-async fn write_missing(node: &Arc<Node>, record: &KeyRecord) -> Result<(), Refusal> {
-    let certify = |kind, bytes: Vec<u8>| store(node, share::certificate_draft(kind, record, node.name(), &bytes));
-    if let Some(retirement) = node.retirements.get(&record.name) {
-        if !has_backup(node, Kind::Retirement, record) {
+async fn write_missing(ctx: &Arc<BackupContext>, record: &KeyRecord) -> Result<(), Refusal> {
+    let certify = |kind, bytes: Vec<u8>| store(ctx, share::certificate_draft(kind, record, ctx.name(), &bytes));
+    if let Some(retirement) = ctx.retirements.get(&record.name) {
+        if !has_backup(ctx, Kind::Retirement, record) {
             certify(Kind::Retirement, retirement.certificate.encode_to_vec()).await?;
         }
         return Ok(());
     }
-    if !has_backup(node, Kind::Certificate, record) {
+    if !has_backup(ctx, Kind::Certificate, record) {
         // The key may have moved on to its next epoch meanwhile.
-        let row = node.store.key(&record.name)?.filter(|row| row.record == record.to_bytes());
+        let row = ctx.store.key(&record.name)?.filter(|row| row.record == record.to_bytes());
         let Some(certificate) = row.and_then(|row| row.certificate) else { return Ok(()) };
         certify(Kind::Certificate, certificate).await?;
     }
-    if record.party(node.name()).is_some() && !has_backup(node, Kind::Share, record) {
-        let bare = node.keys.unseal_bare(record, node.name(), &*node.store, &*node.hsm).await?;
-        share(node, record, &bare).await?;
+    if record.party(ctx.name()).is_some() && !has_backup(ctx, Kind::Share, record) {
+        let bare = ctx.keys.unseal_bare(record, ctx.name(), &*ctx.store, &*ctx.hsm).await?;
+        share(ctx, record, &bare).await?;
     }
     Ok(())
 }

@@ -1,7 +1,11 @@
 //! Reports this node's bans to its peers, which show them to operators. A node bans a peer only on its own checks.
 
-use crate::disk::commit;
-use crate::node::{Node, now};
+pub mod state;
+
+use crate::clock::now;
+use crate::state::Core;
+use crate::state::disk::commit;
+use state::Bans;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::store::{BanRow, Write};
@@ -17,9 +21,9 @@ const WRITE_PAUSE: Duration = Duration::from_secs(5);
 const REPORTED_MAX: usize = 64;
 
 /// Returns this node's bans, for a heartbeat.
-pub fn for_heartbeat(node: &Node) -> Vec<v1::ToldBan> {
+pub fn for_heartbeat(bans: &Bans) -> Vec<v1::ToldBan> {
     let out = |ban: BanRow| v1::ToldBan { key: ban.key.to_string(), node: ban.peer.to_string() };
-    node.bans.all().into_iter().take(REPORTED_MAX).map(out).collect()
+    bans.all().into_iter().take(REPORTED_MAX).map(out).collect()
 }
 
 /// Parses the bans that a peer reports. They are only displayed, because no node may make others ban each other.
@@ -30,11 +34,11 @@ pub fn parse_reported(reported: &[v1::ToldBan]) -> Vec<(KeyName, NodeName)> {
 
 /// Writes a ban whose first write has failed, and retries for as long as it takes. `check` is the pending check of its
 /// session; a signature in one call has none.
-pub async fn write_until_stored(node: Arc<Node>, ban: BanRow, check: Option<Digest>) {
+pub async fn write_until_stored(ctx: Arc<Core>, ban: BanRow, check: Option<Digest>) {
     loop {
-        let mut batch = ban_batch(ban.clone(), &node.boot, now());
+        let mut batch = ban_batch(ban.clone(), &ctx.boot, now());
         batch.writes.extend(check.map(|session| Write::CheckDone { session }));
-        match commit(&node, batch).await {
+        match commit(&ctx, batch).await {
             Ok(_) => return,
             Err(refusal) => {
                 tracing::error!(key = %ban.key, peer = %ban.peer, %refusal, "the ban is in force, but it is not on the disk yet");

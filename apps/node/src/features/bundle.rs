@@ -1,5 +1,5 @@
 //! Policy bundles that this node knows: the active one, former ones, and proposed ones with their state. Proposals are
-//! in `propose`, votes in `vote`, changes of nodes in `nodes`, the exchange with other nodes in `gossip`.
+//! in `propose`, votes in `vote`, changes of nodes in `membership`, the exchange with peers in `gossip`.
 
 pub mod consents;
 pub mod editions;
@@ -9,11 +9,17 @@ pub mod leader_bundle;
 mod membership;
 pub mod propose;
 pub mod simulate;
+mod state;
 pub mod veto;
 mod vote;
 
-use crate::node::bundles::AnnouncedState;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::freeze::FreezeContext;
+use crate::features::shares::SharesContext;
+use crate::net::tls::Tls;
+use crate::pipeline::state::Pipeline;
+use crate::state::extends;
+use state::{AnnouncedState, Proposals};
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::ports::store::{BundleRow, VetoRow};
@@ -22,6 +28,39 @@ use tally_policy::{Bundle, SignedBundle, Trust};
 
 /// Maximum size of a signed bundle. It fits into one audit log entry, and allows several lists of 10,000 entries.
 pub const BUNDLE_MAX_BYTES: usize = 960 * 1024;
+
+/// The state and handles for policy bundles.
+pub struct BundleContext {
+    pipeline: Arc<Pipeline>,
+    shares: Arc<SharesContext>,
+    freeze: Arc<FreezeContext>,
+    tls: Tls,
+    proposals: Proposals,
+}
+
+extends!(BundleContext, pipeline: Pipeline);
+
+impl BundleContext {
+    pub fn new(
+        pipeline: &Arc<Pipeline>,
+        shares: &Arc<SharesContext>,
+        freeze: &Arc<FreezeContext>,
+        tls: Tls,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pipeline: pipeline.clone(),
+            shares: shares.clone(),
+            freeze: freeze.clone(),
+            tls,
+            proposals: Proposals::default(),
+        })
+    }
+
+    /// The in-memory state of proposed bundles.
+    pub fn proposals(&self) -> &Proposals {
+        &self.proposals
+    }
+}
 
 /// A bundle's state at this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,26 +119,26 @@ impl KnownBundle {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn all(node: &Node) -> Result<Vec<KnownBundle>, Refusal> {
-    let active = node.bundle();
-    let rows = node.store.bundles()?;
-    let mut vetoes = node.store.vetoes()?;
+pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
+    let active = ctx.bundle();
+    let rows = ctx.store.bundles()?;
+    let mut vetoes = ctx.store.vetoes()?;
     let known = rows.into_iter().map(|row| {
         let (own, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
         vetoes = others;
-        let state = state_of(node, &row, &own, &active);
+        let state = state_of(ctx, &row, &own, &active);
         KnownBundle { row, vetoes: own, state }
     });
     Ok(known.collect())
 }
 
-fn state_of(node: &Node, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
+fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
     // An activation is on the disk a moment before it is in memory.
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
     // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
     // nor time-locked. The vote checks that it removes this particular machine.
     let changes_nodes = !row.restrictive && row.due == row.first_seen;
-    let counts = |veto: &VetoRow| !changes_nodes || consents::check_gone(node, active.roster(), &veto.by).is_err();
+    let counts = |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
     } else if row.activated.is_some() || row.previous.is_none() {
@@ -119,8 +158,8 @@ fn state_of(node: &Node, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn of_version(node: &Node, version: u64) -> Result<KnownBundle, Refusal> {
-    let known = all(node)?.into_iter().find(|known| known.row.bundle.version == version);
+pub fn of_version(ctx: &BundleContext, version: u64) -> Result<KnownBundle, Refusal> {
+    let known = all(ctx)?.into_iter().find(|known| known.row.bundle.version == version);
     known.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("version", version.to_string()))
 }
 
@@ -128,16 +167,16 @@ pub fn of_version(node: &Node, version: u64) -> Result<KnownBundle, Refusal> {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn find(node: &Node, name: BundleName) -> Result<Option<KnownBundle>, Refusal> {
-    Ok(all(node)?.into_iter().find(|known| known.row.bundle == name))
+pub fn find(ctx: &BundleContext, name: BundleName) -> Result<Option<KnownBundle>, Refusal> {
+    Ok(all(ctx)?.into_iter().find(|known| known.row.bundle == name))
 }
 
 /// A signed bundle as this node keeps it, encoded.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub fn bytes(node: &Node, digest: &Digest) -> Result<Vec<u8>, Refusal> {
-    let bytes = node.store.bundle(digest)?;
+pub fn bytes(ctx: &BundleContext, digest: &Digest) -> Result<Vec<u8>, Refusal> {
+    let bytes = ctx.store.bundle(digest)?;
     bytes.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("digest", digest.to_string()))
 }
 
@@ -145,10 +184,10 @@ pub fn bytes(node: &Node, digest: &Digest) -> Result<Vec<u8>, Refusal> {
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn load_stored(node: &Node, digest: &Digest) -> Result<Arc<Bundle>, Refusal> {
-    let active = node.bundle();
-    let bytes = bytes(node, digest)?;
-    if let Some(known) = node.bundles.successor(Digest::of(&bytes)) {
+pub fn load_stored(ctx: &BundleContext, digest: &Digest) -> Result<Arc<Bundle>, Refusal> {
+    let active = ctx.bundle();
+    let bytes = bytes(ctx, digest)?;
+    if let Some(known) = ctx.proposals.successor(ctx.bundle().digest(), Digest::of(&bytes)) {
         return Ok(known);
     }
     let signed = SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)?;

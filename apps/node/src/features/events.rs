@@ -9,51 +9,75 @@ mod log;
 mod nats;
 mod publisher;
 pub mod settings;
+pub mod state;
 
 pub use log::{NodeLog, check_tenants, position, reader};
 pub use settings::check;
 
 use crate::config::Sink;
-use crate::node::Node;
+use crate::features::bundle::BundleContext;
+use crate::pipeline::state::Pipeline;
+use crate::state::extends;
 use anyhow::Context as _;
 use publisher::Publisher;
 use settings::Settings;
+use state::Sinks;
 use std::sync::Arc;
 use tally_domain::Refusal;
 use tally_events::Position;
+
+/// The state and handles for event sinks.
+pub struct EventsContext {
+    pipeline: Arc<Pipeline>,
+    bundles: Arc<BundleContext>,
+    sinks: Sinks,
+}
+
+extends!(EventsContext, pipeline: Pipeline);
+
+impl EventsContext {
+    pub fn new(pipeline: &Arc<Pipeline>, bundles: &Arc<BundleContext>, sinks: Sinks) -> Arc<Self> {
+        Arc::new(Self { pipeline: pipeline.clone(), bundles: bundles.clone(), sinks })
+    }
+
+    /// The running sinks, and the store connection that they read.
+    pub fn sinks(&self) -> &Sinks {
+        &self.sinks
+    }
+}
 
 /// Starts the sinks at node startup. A sink whose settings do not match the node's log or roster is paused, because a
 /// stale cursor in the configuration must not stop a restored node from signing.
 ///
 /// # Errors
 /// An error message for the operator, when a file or setting is invalid.
-pub async fn start(node: &Arc<Node>) -> anyhow::Result<()> {
-    launch(node, prepare(node, node.config.sinks.clone()).await?).await
+pub async fn start(ctx: &Arc<EventsContext>) -> anyhow::Result<()> {
+    launch(ctx, prepare(ctx, ctx.config.sinks.clone()).await?).await
 }
 
 /// Replaces the running sinks with these. If any of them is invalid, nothing changes.
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn reload(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<()> {
-    let all = prepare(node, sinks).await?;
+pub async fn reload(ctx: &Arc<EventsContext>, sinks: Vec<Sink>) -> anyhow::Result<()> {
+    let all = prepare(ctx, sinks).await?;
     if let Some((settings, Err(mismatch))) = all.iter().find(|(_, start_position)| start_position.is_err()) {
         anyhow::bail!("[[sink]] `{}`: {mismatch}", settings.name);
     }
-    stop(node).await;
-    launch(node, all).await
+    stop(ctx).await;
+    launch(ctx, all).await
 }
 
 /// A sink's new log position if its `since` has changed, or the reason its settings do not match this node.
 type StartPosition = Result<Option<Position>, String>;
 
-async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, StartPosition)>> {
-    let node = node.clone();
+async fn prepare(ctx: &Arc<EventsContext>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, StartPosition)>> {
+    let ctx = ctx.clone();
     let one = move |sink: &Sink| {
-        let settings = Settings::read(sink, node.name())?;
+        let settings = Settings::read(sink, ctx.name())?;
         let describe =
             |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
-        let start_position = start_position(&node, &settings).map_err(describe);
+        let start_position = start_position(&ctx, &settings).map_err(describe);
         Ok((settings, start_position))
     };
     tokio::task::spawn_blocking(move || sinks.iter().map(one).collect())
@@ -61,24 +85,24 @@ async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Sett
         .context("the task that reads the sink settings crashed")?
 }
 
-fn start_position(node: &Node, settings: &Settings) -> Result<Option<Position>, Refusal> {
-    check_tenants(node, &settings.filter)?;
-    let is_new = node.sinks.outbox.sink(&settings.name)?.is_none_or(|row| row.since != settings.since_text);
-    settings.since.as_ref().filter(|_| is_new).map(|since| position(node, since)).transpose()
+fn start_position(ctx: &EventsContext, settings: &Settings) -> Result<Option<Position>, Refusal> {
+    check_tenants(ctx, &settings.filter)?;
+    let is_new = ctx.sinks.outbox.sink(&settings.name)?.is_none_or(|row| row.since != settings.since_text);
+    settings.since.as_ref().filter(|_| is_new).map(|since| position(ctx, since)).transpose()
 }
 
-async fn launch(node: &Arc<Node>, all: Vec<(Settings, StartPosition)>) -> anyhow::Result<()> {
+async fn launch(ctx: &Arc<EventsContext>, all: Vec<(Settings, StartPosition)>) -> anyhow::Result<()> {
     for (settings, start_position) in all {
         let name = settings.name.clone();
-        let running = Publisher::start(node.clone(), settings, start_position).await;
-        node.sinks.add(running.with_context(|| format!("cannot start sink `{name}`"))?);
+        let running = Publisher::start(ctx.clone(), settings, start_position).await;
+        ctx.sinks.add(running.with_context(|| format!("cannot start sink `{name}`"))?);
     }
     Ok(())
 }
 
 /// Stops all sinks. Each stores its position. A delivery in progress is aborted and repeated later.
-pub async fn stop(node: &Node) {
-    let all = node.sinks.take();
+pub async fn stop(ctx: &EventsContext) {
+    let all = ctx.sinks.take();
     all.iter().for_each(|sink| _ = sink.stop.send_replace(true));
     // A thread's panic has already been logged.
     let _ = tokio::task::spawn_blocking(|| all.into_iter().for_each(|sink| drop(sink.thread.join()))).await;

@@ -2,17 +2,20 @@
 //! nodes, each of which decides independently.
 
 pub mod gossip;
+mod state;
 
-use crate::disk::commit;
-use crate::freeze::gossip::{announce_to, announce_to_all};
-use crate::node::freezes::{FreezeItem, decode_stored};
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::request::tenants::{self, may_take, owner};
+use crate::pipeline::request::{self};
+use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority};
-use crate::request;
-use crate::request::tenants;
-use crate::request::tenants::{may_take, owner};
-use crate::wire;
+use crate::state::disk::commit;
+use crate::state::extends;
+use crate::state::freezes::decode_stored;
+use gossip::{announce_to, announce_to_all};
 use prost::Message as _;
+use state::{Announcements, FreezeItem};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::boot::SignedMessage;
@@ -23,49 +26,75 @@ use tally_signer::admit::VerifiedIntent;
 use tally_signer::freeze::{SignedFreeze, admit_freeze, admit_unfreeze, unfreeze_batch};
 use tally_signer::request::ClearedPermit;
 
+/// The state and handles for freezes.
+pub struct FreezeContext {
+    pipeline: Arc<Pipeline>,
+    announcements: Announcements,
+}
+
+extends!(FreezeContext, pipeline: Pipeline);
+
+impl FreezeContext {
+    /// Loads the state from the store.
+    pub fn load(pipeline: &Arc<Pipeline>) -> anyhow::Result<Arc<Self>> {
+        Ok(Arc::new(Self { pipeline: pipeline.clone(), announcements: Announcements::load(&*pipeline.store)? }))
+    }
+
+    /// The peers' responses to each freeze and unfreeze.
+    pub fn announcements(&self) -> &Announcements {
+        &self.announcements
+    }
+
+    /// Applies a certificate that lifts freezes, after it is durable.
+    fn record_unfreeze(&self, unfreeze: &Unfreeze, certificate: UnfreezeCertificate) {
+        self.freezes.lift(unfreeze);
+        self.announcements.record_unfreeze(unfreeze, certificate);
+    }
+}
+
 /// Freezes a key or the whole cluster for a client. If this intent was already executed here, returns the same freeze.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn freeze(call: Call) -> Result<v1::FreezeResponse, Refusal> {
-    let node = call.node.clone();
-    let (frozen, rule) = pipeline::run(call.verify(Action::Freeze).await?, admit).await?;
-    let acks = announce_to_all(&node, &FreezeItem::Freeze(frozen.name())).await;
+pub async fn freeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::FreezeResponse, Refusal> {
+    let (frozen, rule) = pipeline::run(&ctx, call.verify(Action::Freeze).await?, admit).await?;
+    let acks = announce_to_all(&ctx, &FreezeItem::Freeze(frozen.name())).await;
     Ok(v1::FreezeResponse { freeze: Some(wire::freeze_out(&frozen)), rule, told: Some(acks) })
 }
 
-fn check_not_lifted(node: &Node, frozen: &SignedFreeze) -> Result<(), Refusal> {
-    if node.freezes.ledger().is_lifted(&frozen.name()) {
+fn check_not_lifted(ctx: &FreezeContext, frozen: &SignedFreeze) -> Result<(), Refusal> {
+    if ctx.freezes.ledger().is_lifted(&frozen.name()) {
         let detail = "this request's freeze has been lifted; use a new request ID to freeze again";
         return Err(Refusal::new(Reason::FreezeNotFound).with("detail", detail));
     }
     Ok(())
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
-    let owner = owner(node, &opened.intent().key);
-    let permit = admit_freeze(opened, owner.as_ref(), node.name(), &node.bundle(), now())?;
-    check_capacity(node, &permit.intent().tenant, &permit.operation().scope)?;
+fn admit(ctx: &FreezeContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
+    let owner = owner(ctx, &opened.intent().key);
+    let permit = admit_freeze(opened, owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
+    check_capacity(ctx, &permit.intent().tenant, &permit.operation().scope)?;
     Ok((permit, FreezeWork))
 }
 
 struct FreezeWork;
 
 impl Work for FreezeWork {
+    type Context = FreezeContext;
     type Operation = FreezeSpec;
     type Response = (SignedFreeze, String);
 
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
-    fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let frozen = decode_stored(node.name(), result)?;
-        check_not_lifted(node, &frozen)?;
+    fn repeat(ctx: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        let frozen = decode_stored(ctx.name(), result)?;
+        check_not_lifted(ctx, &frozen)?;
         Ok(Some((frozen, String::new())))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<FreezeContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
@@ -73,23 +102,23 @@ impl Work for FreezeWork {
         // another node's freeze instead, because a malicious node could have sent its peers different freezes under one
         // name.
         let (rule, id) = (started.rule().to_owned(), FreezeId::of_intent(&started.verified().digest()));
-        let frozen = started.freeze(id, &node.boot, now());
+        let frozen = started.freeze(id, &ctx.boot, now());
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
-        check_not_lifted(node, &frozen)?;
-        running.complete(frozen.batch(&node.boot, now()), frozen.message.encode_to_vec()).await?;
+        check_not_lifted(ctx, &frozen)?;
+        running.complete(frozen.batch(&ctx.boot, now()), frozen.message.encode_to_vec()).await?;
         tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen at a client's request");
-        node.freezes.record_freeze(frozen.clone());
+        ctx.freezes.record_freeze(frozen.clone());
         Ok((frozen, rule))
     }
 }
 
 /// Refuses a freeze beyond this node's limit, and a freeze of a single key beyond the tenant's share of that limit.
-fn check_capacity(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal> {
-    let freezes = node.freezes.ledger();
-    freezes.check_quota(node.name(), scope, node.bundle().roster(), false)?;
-    let of_keys = freezes.in_force().filter(|frozen| frozen.by == *node.name());
-    let owners: Vec<Tenant> = of_keys.filter_map(|frozen| owner(node, frozen.freeze.scope.key()?)).collect();
-    if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::in_roster(node.bundle().roster())) {
+fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal> {
+    let freezes = ctx.freezes.ledger();
+    freezes.check_quota(ctx.name(), scope, ctx.bundle().roster(), false)?;
+    let of_keys = freezes.in_force().filter(|frozen| frozen.by == *ctx.name());
+    let owners: Vec<Tenant> = of_keys.filter_map(|frozen| owner(ctx, frozen.freeze.scope.key()?)).collect();
+    if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::in_roster(ctx.bundle().roster())) {
         return Ok(());
     }
     let detail = "this node's remaining capacity for key freezes is reserved for other tenants; lift some freezes, \
@@ -101,69 +130,70 @@ fn check_capacity(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Ref
 ///
 /// # Errors
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
-pub async fn unfreeze(call: Call) -> Result<v1::UnfreezeResponse, Refusal> {
+pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::UnfreezeResponse, Refusal> {
     let request = call.verify(Action::Unfreeze).await?;
-    let (node, opened) = (request.node.clone(), request.opened.clone());
-    let (certificate, rule) = pipeline::run(request, admit_lift).await?;
-    let acks = announce_to_all(&node, &FreezeItem::Unfreeze(opened.digest())).await;
+    let opened = request.opened.clone();
+    let (certificate, rule) = pipeline::run(&ctx, request, admit_lift).await?;
+    let acks = announce_to_all(&ctx, &FreezeItem::Unfreeze(opened.digest())).await;
     let lifts = UnfreezeSpec::from_bytes(&opened.intent().content)?.lifts;
     let lifted = lifts.iter().map(wire::freeze_name_out).collect();
     Ok(v1::UnfreezeResponse { lifted, rule, certificate: wire::unfreeze_out(&certificate), told: Some(acks) })
 }
 
-fn admit_lift(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
-    let (owner, freezes) = (owner(node, &opened.intent().key), node.freezes.ledger());
-    Ok((admit_unfreeze(opened, owner.as_ref(), &freezes, node.name(), &node.bundle(), now())?, UnfreezeWork))
+fn admit_lift(ctx: &FreezeContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
+    let (owner, freezes) = (owner(ctx, &opened.intent().key), ctx.freezes.ledger());
+    Ok((admit_unfreeze(opened, owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
 }
 
 struct UnfreezeWork;
 
 impl Work for UnfreezeWork {
+    type Context = FreezeContext;
     type Operation = UnfreezeSpec;
     type Response = (UnfreezeCertificate, String);
 
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     /// Fetches the frozen key's record to find its tenant. A witness loses that record when it restarts.
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
-        if node.freezes.ledger().in_force().any(|frozen| frozen.freeze.scope.key() == Some(&intent.key)) {
-            request::fetch_key_record(node, &intent.key).await;
+    async fn prepare<'a>(ctx: &'a Arc<FreezeContext>, intent: &Intent) -> ActionLock<'a> {
+        if ctx.freezes.ledger().in_force().any(|frozen| frozen.freeze.scope.key() == Some(&intent.key)) {
+            request::fetch_key_record(ctx, &intent.key).await;
         }
         None
     }
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some((UnfreezeCertificate::decode(result).map_err(|_| Reason::Tampered)?, String::new())))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<FreezeContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let own = sign_unfreeze(node, &started).await?;
+        let own = sign_unfreeze(ctx, &started).await?;
         let proposal = &v1::ProposeUnfreezeRequest { intent: Some(wire::envelope_out(started.verified().envelope())) };
         let request_vote = |peer| async move {
             // A peer signs only for freezes that it knows.
-            announce_to(node, &peer).await;
+            announce_to(ctx, &peer).await;
             let response =
-                node.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
+                ctx.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
             Ok(response.await?.statement)
         };
-        let statements = majority::collect(node, own, request_vote, |statement, roster| {
+        let statements = majority::collect(ctx, own, request_vote, |statement, roster| {
             Unfreeze::verify(statement, roster)
                 .ok()
                 .and_then(|(by, peer_vote)| started.matches(&peer_vote).then_some(by))
         });
         let certificate = UnfreezeCertificate { votes: statements.await? };
-        let unfreeze = certificate.verify(node.bundle().roster()).map_err(|_| Reason::Bug)?;
-        let _learning = node.freezes.write_lock().await;
+        let unfreeze = certificate.verify(ctx.bundle().roster()).map_err(|_| Reason::Bug)?;
+        let _lock = ctx.announcements.write_lock().await;
         running
-            .complete(unfreeze_batch(&unfreeze, &certificate, &node.boot, now()), certificate.encode_to_vec())
+            .complete(unfreeze_batch(&unfreeze, &certificate, &ctx.boot, now()), certificate.encode_to_vec())
             .await?;
         tracing::warn!(scope = %started.operation().scope, freezes = unfreeze.lifts.len(), "freezes are lifted at a client's request");
-        node.freezes.record_unfreeze(&unfreeze, certificate.clone());
+        ctx.record_unfreeze(&unfreeze, certificate.clone());
         Ok((certificate, started.rule().to_owned()))
     }
 }
@@ -173,19 +203,19 @@ impl Work for UnfreezeWork {
 /// # Errors
 /// A [`Refusal`].
 pub async fn propose_unfreeze(
-    node: &Arc<Node>,
+    ctx: &Arc<FreezeContext>,
     leader: NodeName,
     proposal: v1::ProposeUnfreezeRequest,
 ) -> Result<v1::ProposeUnfreezeResponse, Refusal> {
-    let (request, _guard) = Request::from_leader(node, leader, proposal.intent).await?;
-    let _turn = UnfreezeWork::prepare(node, request.opened.intent()).await;
-    let statement = sign_unfreeze(node, &pipeline::join(&request, admit_lift).await?).await?;
+    let (request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
+    let _turn = UnfreezeWork::prepare(ctx, request.opened.intent()).await;
+    let statement = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
     Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_out(&statement)) })
 }
 
 /// Signs this node's unfreeze vote. The vote is durable before it is returned.
-async fn sign_unfreeze(node: &Node, started: &ClearedPermit<UnfreezeSpec>) -> Result<SignedMessage, Refusal> {
-    let (statement, batch) = started.sign_vote(&node.boot, now());
-    commit(node, batch).await?;
+async fn sign_unfreeze(ctx: &FreezeContext, started: &ClearedPermit<UnfreezeSpec>) -> Result<SignedMessage, Refusal> {
+    let (statement, batch) = started.sign_vote(&ctx.boot, now());
+    commit(ctx, batch).await?;
     Ok(statement)
 }

@@ -8,27 +8,26 @@
 //! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they
 //! cover stops itself.
 
-pub mod bans;
-pub mod epochs;
-pub mod retirements;
 mod rollback;
-pub mod shares;
-pub mod state_sync;
 
-use crate::bundle;
-use crate::disk::commit;
-use crate::log;
-use crate::log::checkpoint;
+use crate::clock::now;
+use crate::features::bans;
+use crate::features::bans::state::Bans;
+use crate::features::bundle::{self, BundleContext};
+use crate::features::log::{self, LogContext, checkpoint};
+use crate::features::retirement::{self, RetirementContext};
+use crate::features::shares::{self, SharesContext};
 use crate::net::links::{LastHeartbeat, clock_offset};
-use crate::node::{Node, now};
-use crate::wire;
-
+use crate::net::wire;
+use crate::state::disk::commit;
+use crate::state::{Core, extends};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{PeerHead, Write, WriteBatch};
+use tally_domain::restored::Start;
 use tally_domain::{Edition, NodeName, Reason, Refusal, UnixMillis};
 use tally_proto::v1;
 use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
@@ -36,6 +35,42 @@ use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
 /// Maximum consecutive heartbeats. From the first, a node learns how much of its log the peer has seen. With the
 /// second, it proves that the log extends that prefix.
 const ROUNDS_MAX: usize = 2;
+
+/// The state and handles for heartbeats.
+pub struct HeartbeatContext {
+    core: Arc<Core>,
+    bans: Arc<Bans>,
+    shares: Arc<SharesContext>,
+    bundles: Arc<BundleContext>,
+    log: Arc<LogContext>,
+    retirement: Arc<RetirementContext>,
+    /// The last starts of this node before this one.
+    earlier_starts: Vec<Start>,
+}
+
+extends!(HeartbeatContext, core: Core);
+
+impl HeartbeatContext {
+    pub fn new(
+        core: &Arc<Core>,
+        bans: &Arc<Bans>,
+        shares: &Arc<SharesContext>,
+        bundles: &Arc<BundleContext>,
+        log: &Arc<LogContext>,
+        retirement: &Arc<RetirementContext>,
+        earlier_starts: Vec<Start>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            core: core.clone(),
+            bans: bans.clone(),
+            shares: shares.clone(),
+            bundles: bundles.clone(),
+            log: log.clone(),
+            retirement: retirement.clone(),
+            earlier_starts,
+        })
+    }
+}
 
 /// The newest edition that this node tells its peers it reads. In a debug build `TALLY_TEST_EDITION` lowers it, so that
 /// tests can show how the peers treat a node of an older release.
@@ -48,31 +83,31 @@ fn announced_edition() -> Edition {
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, `TAMPERED`: there is no checkpoint to show.
-async fn build_heartbeat(node: &Arc<Node>, seen: u64) -> Result<v1::Greeting, Refusal> {
-    let (size, checkpoint, sequence) = checkpoint::note_with_sequence(node).await?;
+async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen: u64) -> Result<v1::Greeting, Refusal> {
+    let (size, checkpoint, sequence) = checkpoint::note_with_sequence(&ctx.log).await?;
     // Build the proof before reading the clock. It may take a second for a peer that is far behind, which would look
     // like clock skew.
-    let proof = log::proof::proof(node, seen, size).await?;
+    let proof = log::proof::proof(&ctx.log, seen, size).await?;
     Ok(v1::Greeting {
-        boot_cert: Some(wire::envelope_out(node.boot.cert())),
-        bundle_digest: node.bundle().digest().0.to_vec(),
+        boot_cert: Some(wire::envelope_out(ctx.boot.cert())),
+        bundle_digest: ctx.bundle().digest().0.to_vec(),
         time_ms: now().0,
         checkpoint,
         sequence,
-        bundle_version: node.bundle().version(),
+        bundle_version: ctx.bundle().version(),
         edition: announced_edition().number(),
         proof,
-        learning: node.state_sync.in_progress(),
-        earlier: wire::starts_out(&node.earlier_starts),
-        bans: bans::for_heartbeat(node),
+        learning: ctx.state_sync.in_progress(),
+        earlier: wire::starts_out(&ctx.earlier_starts),
+        bans: bans::for_heartbeat(&ctx.bans),
     })
 }
 
 /// Sends a heartbeat to a peer. The response carries the peer's state, what it has seen of this node, and whether it
 /// has fenced this node.
-pub async fn send_heartbeat(node: &Arc<Node>, peer: &NodeName) {
+pub async fn send_heartbeat(ctx: &Arc<HeartbeatContext>, peer: &NodeName) {
     for _ in 0..ROUNDS_MAX {
-        match exchange(node, peer).await {
+        match exchange(ctx, peer).await {
             Ok(FollowUp::SendAgain) => {}
             Ok(FollowUp::None) => return,
             Err(refusal) => {
@@ -89,24 +124,24 @@ enum FollowUp {
     SendAgain,
 }
 
-async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal> {
-    let (seen, lost_state, logged_acceptance) = node.fences.with_peer(peer, |state| {
+async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<FollowUp, Refusal> {
+    let (seen, lost_state, logged_acceptance) = ctx.fences.with_peer(peer, |state| {
         let lost_state = state.lost_state.map(|digest| digest.0.to_vec()).unwrap_or_default();
         (state.seen_entries, lost_state, state.record.received_acceptance.clone())
     });
     let request = v1::GreetRequest {
-        greeting: Some(build_heartbeat(node, seen).await?),
-        signed: Some(rollback::signatures_for(node, peer)?),
+        greeting: Some(build_heartbeat(ctx, seen).await?),
+        signed: Some(rollback::signatures_for(ctx, peer)?),
         lacks: lost_state.clone(),
         heard: logged_acceptance,
     };
-    let response = match node.peers.call(peer, |mut p| async move { p.greet(request).await }).await {
+    let response = match ctx.peers.call(peer, |mut p| async move { p.greet(request).await }).await {
         Ok(response) => response,
         Err(refusal) => {
-            if refusal.reason == Reason::RolledBack && node.bundle().edition() == Edition::One {
+            if refusal.reason == Reason::RolledBack && ctx.bundle().edition() == Edition::One {
                 // The peer may run an older release, which shows no signatures and can only refuse.
-                node.fences.with_peer(peer, |state| state.refuses = true);
-                update_fenced_state(node, &format!("{peer} has fenced it"));
+                ctx.fences.with_peer(peer, |state| state.refuses = true);
+                update_fenced_state(ctx, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
                 tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's \
                      operator can accept this node with `tallyd --accept-restore`");
@@ -117,21 +152,21 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
             return Ok(FollowUp::None);
         }
     };
-    shares::fetch_if_changed(node, peer, response.shares).await;
+    shares::fetch_if_changed(&ctx.shares, peer, response.shares).await;
     let peer_seen = response.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = response.signed {
-        rollback::check_own_signatures(node, peer, signed).await?;
+        rollback::check_own_signatures(ctx, peer, signed).await?;
     }
-    rollback::log_acceptance(node, peer, response.acceptance).await?;
-    let lost_more = node.fences.with_peer(peer, |state| {
+    rollback::log_acceptance(ctx, peer, response.acceptance).await?;
+    let lost_more = ctx.fences.with_peer(peer, |state| {
         state.refuses = false;
         state.lost_state.is_some_and(|digest| digest.0[..] != lost_state[..])
     });
-    update_fenced_state(node, &format!("{peer} holds this node's signature over state that this node has lost"));
+    update_fenced_state(ctx, &format!("{peer} holds this node's signature over state that this node has lost"));
     if response.refusal.is_empty() {
-        check_heartbeat(node, peer, response.greeting).await?;
-        retirements::fetch_if_changed(node, peer, &response.key_ends).await;
-    } else if node.check_not_fenced().is_ok() {
+        check_heartbeat(ctx, peer, response.greeting).await?;
+        retirement::gossip::fetch_if_changed(&ctx.retirement, peer, &response.key_ends).await;
+    } else if ctx.check_not_fenced().is_ok() {
         tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has \
              lost no signed state; the peer's operator can accept it");
     }
@@ -143,9 +178,9 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
 }
 
 /// Stops this node if its peers have shown signatures that it lacks, until their operators have accepted it.
-pub fn update_fenced_state(node: &Node, why: &str) {
-    let must_stop = !node.fences.may_resume();
-    if must_stop == node.recovering.swap(must_stop, Ordering::Relaxed) {
+pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
+    let must_stop = !ctx.fences.may_resume();
+    if must_stop == ctx.recovering.swap(must_stop, Ordering::Relaxed) {
         return;
     }
     if must_stop {
@@ -164,23 +199,23 @@ pub fn update_fenced_state(node: &Node, why: &str) {
 /// # Errors
 /// As [`check_heartbeat`]; `HSM`.
 pub async fn handle_heartbeat(
-    node: &Arc<Node>,
+    ctx: &Arc<HeartbeatContext>,
     peer: &NodeName,
     request: v1::GreetRequest,
 ) -> Result<v1::GreetResponse, Refusal> {
     let seen = request.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = request.signed {
-        rollback::check_own_signatures(node, peer, signed).await?;
-        update_fenced_state(node, &format!("{peer} holds this node's signature over state that this node has lost"));
+        rollback::check_own_signatures(ctx, peer, signed).await?;
+        update_fenced_state(ctx, &format!("{peer} holds this node's signature over state that this node has lost"));
     }
-    rollback::fence_if_rolled_back(node, peer, &request.lacks).await?;
-    rollback::forget_acceptance(node, peer, &request.heard);
-    let checked = check_heartbeat(node, peer, request.greeting).await;
+    rollback::fence_if_rolled_back(ctx, peer, &request.lacks).await?;
+    rollback::forget_acceptance(ctx, peer, &request.heard);
+    let checked = check_heartbeat(ctx, peer, request.greeting).await;
     let refusal = match checked {
         Ok(()) => String::new(),
         Err(refusal) => {
             let has_evidence =
-                seen.is_some() && node.fences.with_peer(peer, |state| state.record.signed != Default::default());
+                seen.is_some() && ctx.fences.with_peer(peer, |state| state.record.signed != Default::default());
             if !has_evidence || !matches!(refusal.reason, Reason::RolledBack | Reason::StaleIncarnation) {
                 return Err(refusal);
             }
@@ -188,12 +223,12 @@ pub async fn handle_heartbeat(
         }
     };
     Ok(v1::GreetResponse {
-        greeting: if refusal.is_empty() { Some(build_heartbeat(node, seen.unwrap_or_default()).await?) } else { None },
-        signed: seen.map(|_| rollback::signatures_for(node, peer)).transpose()?,
-        acceptance: rollback::acceptance(node, peer),
+        greeting: if refusal.is_empty() { Some(build_heartbeat(ctx, seen.unwrap_or_default()).await?) } else { None },
+        signed: seen.map(|_| rollback::signatures_for(ctx, peer)).transpose()?,
+        acceptance: rollback::acceptance(ctx, peer),
         refusal,
-        shares: node.shares.list_version(),
-        key_ends: node.retirements.digest().0.to_vec(),
+        shares: ctx.shares.list_version(),
+        key_ends: ctx.retirements.digest().0.to_vec(),
     })
 }
 
@@ -202,11 +237,15 @@ pub async fn handle_heartbeat(
 /// # Errors
 /// `MALFORMED`, `UNKNOWN_NODE`; `ROLLED_BACK` when the peer has lost state, now or earlier, and has not been accepted
 /// since; `STALE_INCARNATION` when a later incarnation has superseded it; `STORAGE`.
-async fn check_heartbeat(node: &Arc<Node>, peer: &NodeName, heartbeat: Option<v1::Greeting>) -> Result<(), Refusal> {
+async fn check_heartbeat(
+    ctx: &Arc<HeartbeatContext>,
+    peer: &NodeName,
+    heartbeat: Option<v1::Greeting>,
+) -> Result<(), Refusal> {
     let heartbeat = heartbeat.ok_or_else(|| Refusal::new(Reason::Malformed).with("field", "greeting"))?;
     // Measure the offset first, because waiting for a lock or the disk would distort it.
     let clock_offset_ms = clock_offset(UnixMillis(heartbeat.time_ms), now());
-    let bundle = node.bundle();
+    let bundle = ctx.bundle();
     let roster = bundle.roster();
     let envelope = wire::envelope_in(heartbeat.boot_cert.clone())?;
     let cert = BootCert::verify(&envelope, roster).map_err(|_| Reason::UnknownNode)?;
@@ -218,24 +257,24 @@ async fn check_heartbeat(node: &Arc<Node>, peer: &NodeName, heartbeat: Option<v1
     }
     // A peer's heartbeats are processed one at a time. One that was overtaken by a later heartbeat of the same
     // incarnation is ignored, so that it does not look like a shrinking log.
-    let mut last = node.peers.last_heartbeat(peer)?.lock_owned().await;
+    let mut last = ctx.peers.last_heartbeat(peer)?.lock_owned().await;
     // The machine may have been replaced or removed meanwhile.
-    if node.bundle().roster().node(peer).is_none_or(|current| current.identity != *identity) {
+    if ctx.bundle().roster().node(peer).is_none_or(|current| current.identity != *identity) {
         return Err(Reason::UnknownNode.into());
     }
     let same_start = last.as_ref().filter(|l| l.boot_key == cert.boot_key);
     if same_start.is_some_and(|l| heartbeat.sequence <= l.sequence) {
-        return node.peers.check_fence(peer);
+        return ctx.peers.check_fence(peer);
     }
     let stored =
-        store_heartbeat(node, peer, &VerifiedHeartbeat { cert: &cert, envelope, log, heartbeat: &heartbeat }).await;
+        store_heartbeat(ctx, peer, &VerifiedHeartbeat { cert: &cert, envelope, log, heartbeat: &heartbeat }).await;
     if matches!(&stored, Err(refusal) if refusal.reason == Reason::StaleIncarnation) {
         return stored;
     }
     *last = Some(LastHeartbeat { boot_key: cert.boot_key.clone(), sequence: heartbeat.sequence });
     let ahead = heartbeat.bundle_version > bundle.version();
     let is_fenced = matches!(&stored, Err(refusal) if refusal.reason == Reason::RolledBack);
-    node.peers.update_status(peer, |status| {
+    ctx.peers.update_status(peer, |status| {
         status.reachable = true;
         status.fenced = is_fenced;
         status.syncing = heartbeat.learning;
@@ -246,8 +285,8 @@ async fn check_heartbeat(node: &Arc<Node>, peer: &NodeName, heartbeat: Option<v1
         status.clock_offset_ms = clock_offset_ms;
     });
     if ahead && stored.is_ok() {
-        let (node, peer) = (node.clone(), peer.clone());
-        tokio::spawn(async move { bundle::gossip::catch_up(&node, &peer).await });
+        let (ctx, peer) = (ctx.clone(), peer.clone());
+        tokio::spawn(async move { bundle::gossip::catch_up(&ctx.bundles, &peer).await });
     }
     stored
 }
@@ -261,17 +300,21 @@ struct VerifiedHeartbeat<'a> {
 }
 
 /// Stores the state in a peer's heartbeat, or fences the peer.
-async fn store_heartbeat(node: &Arc<Node>, peer: &NodeName, checked: &VerifiedHeartbeat<'_>) -> Result<(), Refusal> {
+async fn store_heartbeat(
+    ctx: &Arc<HeartbeatContext>,
+    peer: &NodeName,
+    checked: &VerifiedHeartbeat<'_>,
+) -> Result<(), Refusal> {
     let VerifiedHeartbeat { cert, envelope, log, heartbeat } = checked;
-    let last_start = node.store.peer_incarnation(peer)?;
-    let peer_head = node.store.peer_head(peer)?;
+    let last_start = ctx.store.peer_incarnation(peer)?;
+    let peer_head = ctx.store.peer_head(peer)?;
     if peer_head.is_some_and(|h| h.fenced) {
-        return Err(fenced_error(node, peer));
+        return Err(fenced_error(ctx, peer));
     }
     let (earlier, proof) = (wire::starts_in(&heartbeat.earlier), heartbeat.proof.as_ref().map(wire::proof_in));
     let content = HeartbeatContent { cert, earlier: &earlier, log, proof: proof.as_ref() };
-    let bundle = node.bundle();
-    let verdict = node
+    let bundle = ctx.bundle();
+    let verdict = ctx
         .fences
         .with_peer(peer, |state| state.record.evaluate(bundle.roster(), last_start, peer_head.as_ref(), &content));
     let is_proven = match verdict {
@@ -279,9 +322,9 @@ async fn store_heartbeat(node: &Arc<Node>, peer: &NodeName, checked: &VerifiedHe
         HeartbeatVerdict::Unproven => false,
         HeartbeatVerdict::Late => return Err(Refusal::new(Reason::StaleIncarnation).with("peer", peer.as_str())),
         HeartbeatVerdict::Fence(rollback) => {
-            node.fences.with_peer(peer, |state| state.record.record_conflicting_start(envelope));
-            fence(node, peer, &rollback.to_string()).await?;
-            return Err(fenced_error(node, peer));
+            ctx.fences.with_peer(peer, |state| state.record.record_conflicting_start(envelope));
+            fence(ctx, peer, &rollback.to_string()).await?;
+            return Err(fenced_error(ctx, peer));
         }
     };
     let grown = is_proven && peer_head.is_none_or(|last| last.size != log.size);
@@ -292,7 +335,7 @@ async fn store_heartbeat(node: &Arc<Node>, peer: &NodeName, checked: &VerifiedHe
     if grown {
         writes.push(Write::PeerHead { node: peer.clone(), size: log.size, root: log.root });
     }
-    let unsaved = node.fences.with_peer(peer, |state| {
+    let unsaved = ctx.fences.with_peer(peer, |state| {
         let before = state.record.clone();
         state.record.record_heartbeat(cert, envelope, &earlier);
         // An older release stored heads without their signatures: add the signature as soon as the head is shown again.
@@ -304,24 +347,24 @@ async fn store_heartbeat(node: &Arc<Node>, peer: &NodeName, checked: &VerifiedHe
     if writes.is_empty() && !unsaved {
         return Ok(());
     }
-    commit(node, WriteBatch { writes, log_entries: Vec::new() }).await.map(|_| ())
+    commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await.map(|_| ())
 }
 
-fn fenced_error(node: &Node, peer: &NodeName) -> Refusal {
-    Refusal::new(Reason::RolledBack).with("node", node.name().as_str()).with("peer", peer.as_str())
+fn fenced_error(ctx: &HeartbeatContext, peer: &NodeName) -> Refusal {
+    Refusal::new(Reason::RolledBack).with("node", ctx.name().as_str()).with("peer", peer.as_str())
 }
 
 /// Stops working with a peer until an operator accepts it.
-async fn fence(node: &Node, peer: &NodeName, why: &str) -> Result<(), Refusal> {
+async fn fence(ctx: &HeartbeatContext, peer: &NodeName, why: &str) -> Result<(), Refusal> {
     tracing::error!(peer = %peer, why, "the peer was restored from an older copy, and is fenced");
     // An earlier acceptance does not cover this restore.
-    node.fences.with_peer(peer, |state| state.record.pending_acceptance.clear());
-    commit(node, WriteBatch { writes: vec![Write::FencePeer { node: peer.clone() }], log_entries: Vec::new() })
+    ctx.fences.with_peer(peer, |state| state.record.pending_acceptance.clear());
+    commit(ctx, WriteBatch { writes: vec![Write::FencePeer { node: peer.clone() }], log_entries: Vec::new() })
         .await
         .map(|_| ())
 }
 
 /// The longest log that a peer has shown, as this node has stored it.
-fn peer_head(node: &Node, peer: &NodeName) -> Result<Option<PeerHead>, Refusal> {
-    Ok(node.store.peer_head(peer)?)
+fn peer_head(ctx: &HeartbeatContext, peer: &NodeName) -> Result<Option<PeerHead>, Refusal> {
+    Ok(ctx.store.peer_head(peer)?)
 }

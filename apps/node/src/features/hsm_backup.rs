@@ -1,19 +1,25 @@
 //! Backs up the keys for which this is the home node: KEKs, token domains with their cards, and HSM signing keys.
-//! `make` creates keys with a wrapped backup copy, `keeper` writes the files, and `status` reports what is backed up.
+//! `create` creates keys with a wrapped backup copy, `writer` writes the files, and `status` reports what is backed up.
 //! Without `[recovery]`, no request waits for a backup.
 
 pub mod create;
 pub mod restore;
+mod state;
 mod status;
 mod writer;
 
+pub use status::{DomainFacts, KeyFacts};
 pub use writer::maintain;
 
-use crate::disk::commit;
-use crate::node::Node;
+use crate::features::backup::BackupContext;
+use crate::state::disk::commit;
+use crate::state::{Core, extends};
+use state::HsmBackups;
+use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::hsm_backup::BackupWrite;
+use tally_domain::ports::store::tokens::Vault;
 use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{KeyName, Reason, Refusal};
 
@@ -21,18 +27,39 @@ use tally_domain::{KeyName, Reason, Refusal};
 /// call.
 const WAIT_MAX: Duration = Duration::from_secs(8);
 
+/// The state and handles for backups of HSM keys.
+pub struct HsmBackupContext {
+    core: Arc<Core>,
+    backup: Arc<BackupContext>,
+    vault_store: Arc<dyn Vault>,
+    hsm_backups: HsmBackups,
+}
+
+extends!(HsmBackupContext, core: Core);
+
+impl HsmBackupContext {
+    pub fn new(core: &Arc<Core>, backup: &Arc<BackupContext>, vault_store: Arc<dyn Vault>) -> Arc<Self> {
+        Arc::new(Self { core: core.clone(), backup: backup.clone(), vault_store, hsm_backups: HsmBackups::default() })
+    }
+
+    /// The backup's lag, and the requests that wait for it.
+    pub fn hsm_backups(&self) -> &HsmBackups {
+        &self.hsm_backups
+    }
+}
+
 /// Waits until a key's backup is up to date with the store. A change that a restore must not undo is acknowledged only
 /// after this.
 ///
 /// # Errors
 /// `BACKUP_FAILED`. The change stays in effect, and a retry succeeds once the backup directory works.
-pub async fn wait_until_saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
-    if node.backups.target().is_none() {
+pub async fn wait_until_saved(ctx: &HsmBackupContext, key: &KeyName) -> Result<(), Refusal> {
+    if ctx.backup.backups().target().is_none() {
         return Ok(());
     }
-    match tokio::time::timeout(WAIT_MAX, node.hsm_backups.wait(key)).await {
+    match tokio::time::timeout(WAIT_MAX, ctx.hsm_backups.wait(key)).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(failed(node)),
+        Ok(Err(_)) | Err(_) => Err(failed(ctx)),
     }
 }
 
@@ -40,12 +67,12 @@ pub async fn wait_until_saved(node: &Node, key: &KeyName) -> Result<(), Refusal>
 ///
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
-pub async fn wait_until_verified(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
-    if node.backups.target().is_some()
-        && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified)
+pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
+    if ctx.backup.backups().target().is_some()
+        && ctx.vault_store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified)
     {
-        node.check_owner()?;
-        return wait_until_saved(node, kek).await;
+        ctx.check_owner()?;
+        return wait_until_saved(ctx, kek).await;
     }
     Ok(())
 }
@@ -54,15 +81,15 @@ pub async fn wait_until_verified(node: &Node, kek: &KeyName, version: KekId) -> 
 ///
 /// # Errors
 /// `BACKUP_FAILED`.
-pub fn check_backup_dir(node: &Node) -> Result<(), Refusal> {
-    node.check_owner()?;
-    if node.backups.inventory().fault.is_some() { Err(failed(node)) } else { Ok(()) }
+pub fn check_backup_dir(ctx: &HsmBackupContext) -> Result<(), Refusal> {
+    ctx.check_owner()?;
+    if ctx.backup.backups().inventory().fault.is_some() { Err(failed(ctx)) } else { Ok(()) }
 }
 
-fn failed(node: &Node) -> Refusal {
-    Refusal::new(Reason::BackupFailed).with("node", node.name().as_str())
+fn failed(ctx: &HsmBackupContext) -> Refusal {
+    Refusal::new(Reason::BackupFailed).with("node", ctx.name().as_str())
 }
 
-async fn record(node: &Node, write: BackupWrite) -> Result<(), Refusal> {
-    commit(node, WriteBatch { writes: vec![Write::from(write)], log_entries: Vec::new() }).await
+async fn record(ctx: &HsmBackupContext, write: BackupWrite) -> Result<(), Refusal> {
+    commit(ctx, WriteBatch { writes: vec![Write::from(write)], log_entries: Vec::new() }).await
 }

@@ -1,13 +1,18 @@
 //! Changes this node's KEKs. `wrap` uses the KEKs, and `maintain` does their background maintenance.
 
 pub mod maintain;
+mod state;
 pub mod wrap;
 
-use crate::hsm_backup;
-use crate::node::{Node, fresh_rng, now};
+use crate::clock::now;
+use crate::features::hsm_backup::{self, HsmBackupContext};
+use crate::net::wire::reply;
+use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
-use crate::wire::reply;
+use crate::randomness::fresh_rng;
+use crate::state::extends;
 use rand::Rng as _;
+use state::Keks;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::hsm::{GeneratedKek, HsmError, KekId};
@@ -20,74 +25,100 @@ use tally_signer::request::ClearedPermit;
 /// wrapped nothing, and its ID is not recorded anywhere.
 const HSM_ATTEMPTS_MAX: u32 = 3;
 
+/// The state and handles for KEKs.
+pub struct KekContext {
+    pipeline: Arc<Pipeline>,
+    hsm_backup: Arc<HsmBackupContext>,
+    keks: Keks,
+}
+
+extends!(KekContext, pipeline: Pipeline);
+
+impl KekContext {
+    /// Loads the state from the store.
+    pub fn load(pipeline: &Arc<Pipeline>, hsm_backup: &Arc<HsmBackupContext>) -> anyhow::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            pipeline: pipeline.clone(),
+            hsm_backup: hsm_backup.clone(),
+            keks: Keks::load(&*pipeline.store)?,
+        }))
+    }
+
+    /// The versions of this node's KEKs.
+    pub fn keks(&self) -> &Keks {
+        &self.keks
+    }
+}
+
 /// Changes a KEK for a client and returns the encoded response. The same intent always gets the same bytes.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
-pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
+pub async fn change(ctx: Arc<KekContext>, call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeKek).await?;
-    let (node, key) = (request.node.clone(), request.opened.intent().key.clone());
-    let response = pipeline::run(request, admit).await?;
-    hsm_backup::wait_until_saved(&node, &key).await.map(|()| response)
+    let key = request.opened.intent().key.clone();
+    let response = pipeline::run(&ctx, request, admit).await?;
+    hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeKek> {
-    let delay = node.config.wrap.destroy_delay_min.ms;
-    with_kek(node, opened, |opened, kek| {
-        Ok((admit_change_kek(opened, kek, delay, node.name(), &node.bundle(), now())?, ChangeKek))
+fn admit(ctx: &KekContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeKek> {
+    let delay = ctx.config.wrap.destroy_delay_min.ms;
+    with_kek(ctx, opened, |opened, kek| {
+        Ok((admit_change_kek(opened, kek, delay, ctx.name(), &ctx.bundle(), now())?, ChangeKek))
     })
 }
 
 struct ChangeKek;
 
 impl Work for ChangeKek {
+    type Context = KekContext;
     type Operation = PlannedKekChange;
     type Response = Vec<u8>;
 
     /// Covers [`HSM_ATTEMPTS_MAX`] attempts that each run until the HSM's deadline.
     const TIME_MAX: Duration = Duration::from_secs(20);
 
-    async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> ActionLock<'a> {
-        Some(node.keks.change_lock().await)
+    async fn prepare<'a>(ctx: &'a Arc<KekContext>, _: &Intent) -> ActionLock<'a> {
+        Some(ctx.keks.change_lock().await)
     }
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &KekContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<KekContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let kek = &started.intent().key;
         let (version, transfer) = match started.operation().plan {
             KekPlan::Generate(number) => {
-                let (id, created) = create_in_hsm(node).await?;
+                let (id, created) = create_in_hsm(ctx).await?;
                 (new_version(number, id, &created, now()), created.transfer)
             }
             KekPlan::Replicate(version) => {
-                replicate(node, kek, &version).await?;
+                replicate(ctx, kek, &version).await?;
                 (version, None)
             }
             KekPlan::Transition { from, to, .. } => (KekVersion { state: to, ..from }, None),
         };
-        running.record(started.batch(&version, transfer.clone(), &node.boot, now())).await?;
-        node.keks.put(kek, version, transfer);
+        running.record(started.batch(&version, transfer.clone(), &ctx.boot, now())).await?;
+        ctx.keks.put(kek, version, transfer);
         tracing::info!(%kek, version = %version.number, state = version.state.as_str(), "the KEK was changed");
         Ok(started.response(&version))
     }
 }
 
 /// Copies a version to the standby HSM. If the check values differ, that HSM holds a different key under the same ID.
-async fn replicate(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
-    let rows = node.store.kek_versions(Some(kek))?;
+async fn replicate(ctx: &Arc<KekContext>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
+    let rows = ctx.store.kek_versions(Some(kek))?;
     let transfer = rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.transfer);
     let transfer = transfer.ok_or(Reason::KekNotReplicable)?;
-    match node.hsm.replicate_kek(version.id, transfer).await {
+    match ctx.hsm.replicate_kek(version.id, transfer).await {
         Ok(check_value) if check_value == version.check_value => {
-            node.keks.mark_transferred(version.id);
+            ctx.keks.mark_transferred(version.id);
             Ok(())
         }
         Ok(check_value) => {
@@ -107,18 +138,18 @@ async fn replicate(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Res
 /// # Errors
 /// `KEY_NOT_FOUND`; `KEY_PURPOSE` when the name belongs to a threshold key; any error of `admit`.
 fn with_kek<T>(
-    node: &Node,
+    ctx: &KekContext,
     opened: VerifiedIntent,
     admit: impl FnOnce(VerifiedIntent, KekView<'_>) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let Intent { key, tenant, .. } = opened.intent();
-    let held = node.hsm_keys.get(key).ok_or_else(|| match node.keys.get(key) {
+    let held = ctx.hsm_keys.get(key).ok_or_else(|| match ctx.keys.get(key) {
         Some(held) if held.record.tenant == *tenant => {
             Refusal::new(Reason::KeyPurpose).with("purpose", held.record.purpose.as_str())
         }
         _ => Reason::KeyNotFound.into(),
     })?;
-    let (versions, freezes) = (node.keks.versions(key), node.freezes.ledger());
+    let (versions, freezes) = (ctx.keks.versions(key), ctx.freezes.ledger());
     admit(opened, KekView { record: &held.record, state: held.state(), versions: &versions, freezes: &freezes })
 }
 
@@ -126,12 +157,12 @@ fn with_kek<T>(
 ///
 /// # Errors
 /// `HSM`.
-pub async fn create_in_hsm(node: &Arc<Node>) -> Result<(KekId, GeneratedKek), Refusal> {
+pub async fn create_in_hsm(ctx: &Arc<KekContext>) -> Result<(KekId, GeneratedKek), Refusal> {
     let mut error = HsmError::Busy;
     for _ in 0..HSM_ATTEMPTS_MAX {
         let mut id = KekId([0; 16]);
         fresh_rng().fill_bytes(&mut id.0);
-        match hsm_backup::create::kek(node, id).await? {
+        match hsm_backup::create::kek(&ctx.hsm_backup, id).await? {
             Ok(created) => return Ok((id, created)),
             Err(timed_out @ HsmError::Deadline { .. }) => error = timed_out,
             Err(other) => return Err(reply::from_hsm_error(&other)),

@@ -2,25 +2,28 @@
 //! certify it. `hsm` creates HSM keys. `join` takes part in a key generation that another node leads.
 
 pub mod encode;
-pub mod erase;
 pub mod hsm;
 pub mod join;
 pub mod names;
-pub mod retirement;
-pub mod shares;
 
-use crate::backup;
-use crate::disk::commit;
-use crate::log::history;
+use crate::clock::now;
+use crate::features::backup::{self, BackupContext};
+use crate::features::bundle::BundleContext;
+use crate::features::hsm_backup::HsmBackupContext;
+use crate::features::kek::KekContext;
+use crate::features::log::history;
+use crate::features::sign::SignContext;
+use crate::features::sign::drive::{FailedSession, deliver, drive};
+use crate::features::sign::sessions::{SessionHandle, SessionKey};
+use crate::features::vault::VaultContext;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
-use crate::sign::drive::{FailedSession, deliver, drive};
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
+use crate::state::extends;
+use crate::state::keys::KeyEntry;
 use crate::timings::timings;
-use crate::wire;
-use tally_signer::request::ClearedPermit;
-
-use crate::node::keys::KeyEntry;
-use crate::node::sessions::{SessionHandle, SessionKey};
-use crate::node::{Node, fresh_rng, now};
 use futures_util::future::join_all;
 use prost::Message as _;
 use rand::Rng as _;
@@ -31,6 +34,7 @@ use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reaso
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, admit_create};
 use tally_signer::keygen_session::{CreatedKey, KeygenInputs, KeygenSession, activate_batch};
+use tally_signer::request::ClearedPermit;
 use tally_signer::session::{Members, SessionError};
 
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
@@ -39,81 +43,116 @@ const CREATE_DEADLINE: Duration = Duration::from_secs(120);
 /// Interval at which a peer is polled for a key's activation.
 const ACTIVE_POLL: Duration = Duration::from_millis(10);
 
+/// The handles for creating keys.
+pub struct KeyContext {
+    pipeline: Arc<Pipeline>,
+    backup: Arc<BackupContext>,
+    hsm_backup: Arc<HsmBackupContext>,
+    bundles: Arc<BundleContext>,
+    kek: Arc<KekContext>,
+    vault: Arc<VaultContext>,
+    sign: Arc<SignContext>,
+}
+
+extends!(KeyContext, pipeline: Pipeline);
+
+impl KeyContext {
+    pub fn new(
+        pipeline: &Arc<Pipeline>,
+        backup: &Arc<BackupContext>,
+        hsm_backup: &Arc<HsmBackupContext>,
+        bundles: &Arc<BundleContext>,
+        kek: &Arc<KekContext>,
+        vault: &Arc<VaultContext>,
+        sign: &Arc<SignContext>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pipeline: pipeline.clone(),
+            backup: backup.clone(),
+            hsm_backup: hsm_backup.clone(),
+            bundles: bundles.clone(),
+            kek: kek.clone(),
+            vault: vault.clone(),
+            sign: sign.clone(),
+        })
+    }
+}
+
 /// Creates a key for a client, or returns the one that the same intent has created already.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn create(call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
+pub async fn create(ctx: Arc<KeyContext>, call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
     let request = call.verify_any().await?;
-    let node = request.node.clone();
     let (mut key, rule) = if request.opened.intent().action == Action::CreateHsmKey {
-        hsm::create(request).await.map(|(held, rule)| (encode::hsm_key_out(&held), rule))?
+        hsm::create(ctx.clone(), request).await.map(|(held, rule)| (encode::hsm_key_out(&held), rule))?
     } else {
-        request.node.check_signer()?;
-        pipeline::run(request, admit).await.map(|(held, rule)| (encode::key_out(&held, None), rule))?
+        ctx.check_signer()?;
+        pipeline::run(&ctx, request, admit).await.map(|(held, rule)| (encode::key_out(&held, None), rule))?
     };
-    backup::status::set_backup_status(&node, &mut key);
+    backup::status::set_backup_status(&ctx.backup, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateKey> {
-    let name_conflict = name_conflict(node, opened.intent());
-    Ok((admit_create(opened, name_conflict, &node.freezes.ledger(), node.name(), &node.bundle(), now())?, CreateKey))
+fn admit(ctx: &KeyContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateKey> {
+    let name_conflict = name_conflict(ctx, opened.intent());
+    Ok((admit_create(opened, name_conflict, &ctx.freezes.ledger(), ctx.name(), &ctx.bundle(), now())?, CreateKey))
 }
 
 struct CreateKey;
 
 impl Work for CreateKey {
+    type Context = KeyContext;
     type Operation = KeySpec;
     type Response = (KeyEntry, String);
 
     const TIME_MAX: Duration = CREATE_DEADLINE;
 
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
-        sync_key(node, &intent.key).await;
+    async fn prepare<'a>(ctx: &'a Arc<KeyContext>, intent: &Intent) -> ActionLock<'a> {
+        sync_key(ctx, &intent.key).await;
         None
     }
 
-    fn repeat(node: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let held = node.keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        Ok(Some((held, history::permitting_rule(node, &intent.tenant, intent.request_id)?)))
+    fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        let held = ctx.keys.get(&intent.key).ok_or(Reason::Tampered)?;
+        Ok(Some((held, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<KeyContext>,
         started: ClearedPermit<Self::Operation>,
         _: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let rule = started.rule().to_owned();
-        Ok((lead(node, started).await?, rule))
+        Ok((lead(ctx, started).await?, rule))
     }
 }
 
 /// Leads a key generation. Its session records the key and completes the request.
-async fn lead(node: &Arc<Node>, permit: ClearedPermit<KeySpec>) -> Result<KeyEntry, Refusal> {
+async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<KeyEntry, Refusal> {
     let name = permit.intent().key.clone();
-    let members = members(node)?;
+    let members = members(ctx)?;
     let mut key: SessionKey = [0; 16];
     fresh_rng().fill_bytes(&mut key);
-    let slot = node.sessions.open(key, &members)?;
+    let slot = ctx.sign.sessions().open(key, &members)?;
     let request = v1::ProposeKeyRequest {
         session: key.to_vec(),
         intent: Some(wire::envelope_out(permit.verified().envelope())),
         participants: members.names().iter().map(ToString::to_string).collect(),
-        bundle_digest: node.bundle().digest().0.to_vec(),
+        bundle_digest: ctx.bundle().digest().0.to_vec(),
     };
     let others: Vec<NodeName> = members.others().map(|(_, n)| n.clone()).collect();
     let responses = join_all(others.iter().map(|peer| {
         let request = request.clone();
-        node.peers.call(peer, |mut p| async move { p.propose_key(request).await })
+        ctx.peers.call(peer, |mut p| async move { p.propose_key(request).await })
     }))
     .await;
     let has_joined = |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
     if !responses.iter().all(has_joined) {
         // Dismiss the peers that joined. They would otherwise hold the request until it times out, and reject a retry.
         let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
-        let dismiss = |(peer, _)| deliver(node, &name, peer, key, members.me().get(), SessionError::dismissal());
+        let dismiss = |(peer, _)| deliver(&ctx.sign, &name, peer, key, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
     }
     for reply in responses {
@@ -124,21 +163,21 @@ async fn lead(node: &Arc<Node>, permit: ClearedPermit<KeySpec>) -> Result<KeyEnt
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.
             let certificate = wire::key_certificate_in(response.certificate);
-            return adopt(node, &name, certificate).await;
+            return adopt(ctx, &name, certificate).await;
         }
     }
-    let created = participate(node, slot, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
-    join_all(others.iter().map(|peer| wait_until_active(node, peer, &name))).await;
+    let created = participate(ctx, slot, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
+    join_all(others.iter().map(|peer| wait_until_active(ctx, peer, &name))).await;
     Ok(KeyEntry { record: Arc::new(created.record), state: KeyState::Active })
 }
 
 /// Waits until a peer has activated the key too, so that the client finds the new key at every node. A peer that takes
 /// too long fetches the quorum certificate on the next request for the key.
-async fn wait_until_active(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
+async fn wait_until_active(ctx: &Arc<KeyContext>, peer: &NodeName, name: &KeyName) {
     let until = Instant::now() + timings().key_activation;
     while Instant::now() < until {
         let request = v1::FetchKeyRequest { name: name.to_string() };
-        match node.peers.call(peer, |mut p| async move { p.fetch_key(request).await }).await {
+        match ctx.peers.call(peer, |mut p| async move { p.fetch_key(request).await }).await {
             Err(refusal) if refusal.reason == Reason::KeyNotActive => tokio::time::sleep(ACTIVE_POLL).await,
             Ok(_) | Err(_) => return,
         }
@@ -146,11 +185,11 @@ async fn wait_until_active(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
 }
 
 /// Returns an error if the intent's key name is taken. A name that this same request left pending counts as free.
-fn name_conflict(node: &Node, intent: &Intent) -> Option<Refusal> {
-    if node.hsm_keys.get(&intent.key).is_some() {
+fn name_conflict(ctx: &KeyContext, intent: &Intent) -> Option<Refusal> {
+    if ctx.hsm_keys.get(&intent.key).is_some() {
         return Some(Reason::KeyExists.into());
     }
-    let KeyEntry { record, state } = node.keys.get(&intent.key)?;
+    let KeyEntry { record, state } = ctx.keys.get(&intent.key)?;
     let own = record.tenant == intent.tenant;
     match state {
         KeyState::Pending if own && record.request_id == intent.request_id => None,
@@ -166,13 +205,13 @@ fn name_conflict(node: &Node, intent: &Intent) -> Option<Refusal> {
 ///
 /// # Errors
 /// `NOT_A_SIGNER` when this node is not one of them.
-pub fn members(node: &Node) -> Result<Members, Refusal> {
-    node.check_signer()?;
-    let bundle = node.bundle();
+pub fn members(ctx: &KeyContext) -> Result<Members, Refusal> {
+    ctx.check_signer()?;
+    let bundle = ctx.bundle();
     let names = bundle.roster().signers().map(|n| n.name.clone());
     let numbered: std::collections::BTreeMap<PartyIndex, NodeName> =
         (1u8..).zip(names).filter_map(|(i, n)| Some((PartyIndex::new(i).ok()?, n))).collect();
-    let me = numbered.iter().find(|(_, n)| *n == node.name()).map(|(p, _)| *p).ok_or(Reason::NotASigner)?;
+    let me = numbered.iter().find(|(_, n)| *n == ctx.name()).map(|(p, _)| *p).ok_or(Reason::NotASigner)?;
     Ok(Members::new(me, numbered))
 }
 
@@ -181,17 +220,17 @@ pub fn members(node: &Node) -> Result<Members, Refusal> {
 /// # Errors
 /// [`FailedSession`].
 pub async fn participate(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     slot: SessionHandle,
     members: Members,
     permit: ClearedPermit<KeySpec>,
 ) -> Result<CreatedKey, FailedSession> {
     let (me, names) = (members.me().get(), members.names());
     let key = permit.intent().key.clone();
-    let start = KeygenInputs { permit, boot: node.boot.clone(), bundle: node.bundle(), members };
+    let start = KeygenInputs { permit, boot: ctx.boot.clone(), bundle: ctx.bundle(), members };
     let (session, actions) = KeygenSession::start(start, &mut fresh_rng());
-    let created = drive(node, slot.into(), key, me, names, session, actions).await?;
-    node.keys.put(created.record.clone(), KeyState::Active);
+    let created = drive(&ctx.sign, slot.into(), key, me, names, session, actions).await?;
+    ctx.keys.put(created.record.clone(), KeyState::Active);
     tracing::info!(key = %created.record.name, scheme = %created.record.scheme, "key is active");
     Ok(created)
 }
@@ -201,7 +240,7 @@ pub async fn participate(
 /// # Errors
 /// `KEY_EXISTS` when another request created it.
 pub fn certificate_for(
-    node: &Node,
+    ctx: &KeyContext,
     opened: &VerifiedIntent,
     held: &KeyEntry,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
@@ -209,7 +248,7 @@ pub fn certificate_for(
     if (&held.record.tenant, held.record.request_id) != (&intent.tenant, intent.request_id) {
         return Err(Reason::KeyExists.into());
     }
-    let row = node.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
+    let row = ctx.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(v1::ProposeKeyResponse {
@@ -218,36 +257,43 @@ pub fn certificate_for(
 }
 
 /// Activates a pending key with a peer's quorum certificate, which proves that all nodes have signed the record.
-async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<KeyEntry, Refusal> {
+async fn adopt(ctx: &Arc<KeyContext>, name: &KeyName, certificate: KeyCertificate) -> Result<KeyEntry, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
     let record: KeyRecord =
-        node.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
-    let row = node.store.key(name)?.ok_or(Reason::KeyNotFound)?;
+        ctx.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
+    let row = ctx.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
         return Err(bad());
     }
-    commit(node, activate_batch(&CreatedKey { record: record.clone(), certificate }, &node.boot, now())).await?;
-    node.keys.put(record.clone(), KeyState::Active);
+    commit(ctx, activate_batch(&CreatedKey { record: record.clone(), certificate }, &ctx.boot, now())).await?;
+    ctx.keys.put(record.clone(), KeyState::Active);
     Ok(KeyEntry { record: Arc::new(record), state: KeyState::Active })
 }
 
 /// Fetches a key's quorum certificate from the peers if the key is pending on this node.
-pub async fn sync_key(node: &Arc<Node>, name: &KeyName) {
-    let row = match node.store.key(name) {
+pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
+    let row = match ctx.store.key(name) {
         Ok(Some(row)) if row.state == KeyState::Pending => row,
         _ => return,
     };
-    for peer in node.peers.by_reachability() {
+    for peer in ctx.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: name.to_string() };
-        let Ok(reply) = node.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
+        let Ok(reply) = ctx.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
             continue;
         };
         let certificate = wire::key_certificate_in(reply.certificate);
-        match adopt(node, name, certificate).await {
+        match adopt(ctx, name, certificate).await {
             Ok(_) => return,
             Err(refusal) => {
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's quorum certificate does not match the pending key");
             }
         }
+    }
+}
+
+/// Runs [`sync_key`] for every pending key.
+pub async fn sync_pending(ctx: &Arc<KeyContext>) {
+    for held in ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Pending) {
+        sync_key(ctx, &held.record.name).await;
     }
 }

@@ -1,18 +1,21 @@
 //! Leads a refresh, repair or reshare for a client. `tally_signer::shares` makes the decisions. `member` implements
-//! each participant's side, and `after` cleans up after the switch to a new epoch.
+//! each participant's side.
 
-pub mod cleanup;
 pub mod member;
-pub mod repair;
-pub mod request_ids;
 
-use super::sync_key;
-use crate::node::{Node, fresh_rng, now};
-use crate::peers::epochs;
+use crate::clock::now;
+use crate::features::bans::state::Bans;
+use crate::features::bundle::BundleContext;
+use crate::features::key::{KeyContext, sync_key};
+use crate::features::shares::{SharesContext, epochs};
+use crate::features::sign::SignContext;
+use crate::features::sign::drive::{FailedSession, deliver};
+use crate::net::wire;
+use crate::pipeline::request::stored_result;
+use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
-use crate::request::stored_result;
-use crate::sign::drive::{FailedSession, deliver};
-use crate::wire;
+use crate::randomness::fresh_rng;
+use crate::state::extends;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -38,6 +41,38 @@ use tally_signer::shares::{ChangeShares, admit_change, check_epoch, check_in_eff
 /// Maximum attempts in one call. Two leaders that block each other both retry after a random pause, which is long
 /// compared with a proposal's round trip.
 const TRIES_MAX: usize = 4;
+
+/// The handles for refreshes, repairs and reshares.
+pub struct ReshareContext {
+    pipeline: Arc<Pipeline>,
+    bans: Arc<Bans>,
+    shares: Arc<SharesContext>,
+    bundles: Arc<BundleContext>,
+    sign: Arc<SignContext>,
+    key: Arc<KeyContext>,
+}
+
+extends!(ReshareContext, pipeline: Pipeline);
+
+impl ReshareContext {
+    pub fn new(
+        pipeline: &Arc<Pipeline>,
+        bans: &Arc<Bans>,
+        shares: &Arc<SharesContext>,
+        bundles: &Arc<BundleContext>,
+        sign: &Arc<SignContext>,
+        key: &Arc<KeyContext>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pipeline: pipeline.clone(),
+            bans: bans.clone(),
+            shares: shares.clone(),
+            bundles: bundles.clone(),
+            sign: sign.clone(),
+            key: key.clone(),
+        })
+    }
+}
 const PAUSE_MS: Range<u64> = 50..600;
 
 type Permit = Arc<ClearedPermit<ChangeShares>>;
@@ -46,21 +81,25 @@ type Permit = Arc<ClearedPermit<ChangeShares>>;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn change(call: Call, prepare_only: bool) -> Result<v1::ChangeSharesResponse, Refusal> {
+pub async fn change(
+    ctx: Arc<ReshareContext>,
+    call: Call,
+    prepare_only: bool,
+) -> Result<v1::ChangeSharesResponse, Refusal> {
     let request = call.verify_any().await?;
-    let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
-    let mut response = pipeline::run(request, |node, opened, _| admit(node, opened, prepare_only)).await?;
+    let (ctx, key) = (&ctx, &request.opened.intent().key.clone());
+    let mut response = pipeline::run(ctx, request, |ctx, opened, _| admit(ctx, opened, prepare_only)).await?;
     if response.switched {
-        let certificate = Report::own(&*node.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
-        response.behind = announce(node, &certificate).await;
+        let certificate = Report::own(&*ctx.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
+        response.behind = announce(ctx, &certificate).await;
     }
     Ok(response)
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
-    let (name, freezes) = (opened.intent().key.clone(), node.freezes.ledger());
-    let permit = node.with_key(&name, |key| admit_change(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
-    let is_active = node.store.key(&name)?.is_some_and(|row| row.certificate.is_some());
+fn admit(ctx: &ReshareContext, opened: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
+    let (name, freezes) = (opened.intent().key.clone(), ctx.freezes.ledger());
+    let permit = ctx.with_key(&name, |key| admit_change(opened, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
+    let is_active = ctx.store.key(&name)?.is_some_and(|row| row.certificate.is_some());
     if is_active { Ok((permit, Change { prepare_only })) } else { Err(Reason::KeyNotActive.into()) }
 }
 
@@ -69,34 +108,35 @@ struct Change {
 }
 
 impl Work for Change {
+    type Context = ReshareContext;
     type Operation = ChangeShares;
     type Response = v1::ChangeSharesResponse;
 
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     /// Fetches the key's active epoch. This node may have been unreachable, or may never have held a share.
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
-        sync_key(node, &intent.key).await;
-        epochs::catch_up(node, node.peers.by_reachability(), &intent.key).await;
+    async fn prepare<'a>(ctx: &'a Arc<ReshareContext>, intent: &Intent) -> ActionLock<'a> {
+        sync_key(&ctx.key, &intent.key).await;
+        epochs::catch_up(&ctx.shares, ctx.peers.by_reachability(), &intent.key).await;
         None
     }
 
-    fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        switched_response(node, result).map(Some)
+    fn repeat(ctx: &ReshareContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        switched_response(ctx, result).map(Some)
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<ReshareContext>,
         started: ClearedPermit<ChangeShares>,
         _: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let (permit, mut tries) = (&Arc::new(started), 1..TRIES_MAX);
         let from = permit.operation().from();
         let mut excluded: BTreeSet<_> =
-            from.participants.iter().filter(|peer| node.bans.is_banned(&from.name, peer)).cloned().collect();
+            from.participants.iter().filter(|peer| ctx.bans.is_banned(&from.name, peer)).cloned().collect();
         loop {
-            let FailedSession { refusal, excluded: left_out, .. } = match self.try_once(node, permit, &excluded).await {
+            let FailedSession { refusal, excluded: left_out, .. } = match self.try_once(ctx, permit, &excluded).await {
                 Ok(response) => return Ok(response),
                 Err(failed) => failed,
             };
@@ -122,41 +162,41 @@ impl Work for Change {
 impl Change {
     async fn try_once(
         &self,
-        node: &Arc<Node>,
+        ctx: &Arc<ReshareContext>,
         permit: &Permit,
         excluded: &BTreeSet<NodeName>,
     ) -> Result<v1::ChangeSharesResponse, FailedSession> {
         let (key, request) = (&permit.intent().key, Some(permit.intent().request_id));
-        let mut reports = epochs::reports(node, node.peers.by_reachability(), key, request).await;
+        let mut reports = epochs::reports(&ctx.shares, ctx.peers.by_reachability(), key, request).await;
         check_epoch(
-            &node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record,
+            &ctx.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record,
             permit.operation().from().epoch,
         )?;
         let voters = reports.keys().cloned().collect();
-        reports.insert(node.name().clone(), Report::own(&*node.store, key, request)?);
-        let record = match permit.operation().next(node.name(), &reports, excluded, node.bundle().roster(), now())? {
-            NextAction::Deal(proposal) => deal(node, permit, proposal).await?,
+        reports.insert(ctx.name().clone(), Report::own(&*ctx.store, key, request)?);
+        let record = match permit.operation().next(ctx.name(), &reports, excluded, ctx.bundle().roster(), now())? {
+            NextAction::Deal(proposal) => deal(ctx, permit, proposal).await?,
             NextAction::Vote(record) => *record,
         };
         let rule = permit.rule().into();
         if self.prepare_only {
             return Ok(v1::ChangeSharesResponse { epoch: record.epoch.0, switched: false, rule, behind: Vec::new() });
         }
-        let _leading = node.epochs.lead(key, permit.intent().request_id);
-        epochs::switch(node, certify(node, permit, &record, voters).await?).await?;
+        let _leading = ctx.shares.epochs().lead(key, permit.intent().request_id);
+        epochs::switch(&ctx.shares, certify(ctx, permit, &record, voters).await?).await?;
         // The switch completes the request, unless another change has meanwhile moved this node to a later epoch.
-        let Some(result) = stored_result(node, permit.verified())? else {
-            check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, record.epoch)?;
+        let Some(result) = stored_result(ctx, permit.verified())? else {
+            check_epoch(&ctx.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, record.epoch)?;
             return Err(Refusal::new(Reason::StaleEpoch).into());
         };
-        Ok(v1::ChangeSharesResponse { rule, ..switched_response(node, &result)? })
+        Ok(v1::ChangeSharesResponse { rule, ..switched_response(ctx, &result)? })
     }
 }
 
 /// Builds the response from a change's stored result. Fails if a later change has undone it.
-fn switched_response(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
+fn switched_response(ctx: &ReshareContext, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
     let created = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
-    if let Some(later) = node.keys.get(&created.name).filter(|held| held.record.epoch > created.epoch) {
+    if let Some(later) = ctx.keys.get(&created.name).filter(|held| held.record.epoch > created.epoch) {
         check_in_effect(&created, &later.record)?;
     }
     Ok(v1::ChangeSharesResponse { epoch: created.epoch.0, switched: true, ..Default::default() })
@@ -164,31 +204,31 @@ fn switched_response(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesRespo
 
 /// Runs the session with all members, or with none. All are asked even if this node refuses, so that the client learns
 /// of every operator whose consent is missing.
-async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, FailedSession> {
+async fn deal(ctx: &Arc<ReshareContext>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, FailedSession> {
     let (members, session) =
-        (permit.operation().members(&proposal, node.name(), now())?, fresh_rng().random::<[u8; 16]>());
+        (permit.operation().members(&proposal, ctx.name(), now())?, fresh_rng().random::<[u8; 16]>());
     let request = &v1::ProposeSharesRequest {
         order: Some(forwarded_request(permit)),
         session: session.to_vec(),
         epoch: proposal.epoch.0,
         dealers: proposal.dealers.iter().map(ToString::to_string).collect(),
     };
-    let own = match JoinedSession::new(node, permit.clone(), proposal, session).await {
+    let own = match JoinedSession::new(ctx, permit.clone(), proposal, session).await {
         Err(refusal) if refusal.reason == Reason::KeyChanging => return Err(refusal.into()),
         own => own,
     };
     let peers: Vec<_> = members.others().map(|(_, peer)| peer.clone()).collect();
-    let call_peer = |peer| node.peers.call(peer, |mut p| async move { p.propose_shares(request.clone()).await });
+    let call_peer = |peer| ctx.peers.call(peer, |mut p| async move { p.propose_shares(request.clone()).await });
     let responses = join_all(peers.iter().map(call_peer)).await;
     let mut refused: BTreeMap<_, _> =
         peers.iter().zip(responses).filter_map(|(peer, response)| Some((peer, response.err()?))).collect();
     match own {
-        Ok(own) if refused.is_empty() => return Ok(own.run(node).await?.ok_or(Refusal::new(Reason::Bug))?),
+        Ok(own) if refused.is_empty() => return Ok(own.run(ctx).await?.ok_or(Refusal::new(Reason::Bug))?),
         Ok(_) => {}
-        Err(refusal) => drop(refused.insert(node.name(), refusal)),
+        Err(refusal) => drop(refused.insert(ctx.name(), refusal)),
     }
     let dismiss =
-        |peer| deliver(node, &permit.intent().key, peer, session, members.me().get(), SessionError::dismissal());
+        |peer| deliver(&ctx.sign, &permit.intent().key, peer, session, members.me().get(), SessionError::dismissal());
     join_all(peers.iter().filter(|peer| !refused.contains_key(peer)).map(dismiss)).await;
     let first = refused.values().next().ok_or(Refusal::new(Reason::Bug))?;
     let same_reason =
@@ -201,16 +241,16 @@ async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<K
 /// Collects the votes for prepared shares. Returns as soon as it has enough, because competing changes are blocked
 /// until the switch.
 async fn certify(
-    node: &Arc<Node>,
+    ctx: &Arc<ReshareContext>,
     permit: &Permit,
     record: &KeyRecord,
     peers: Vec<NodeName>,
 ) -> Result<CertifiedEpoch, Refusal> {
-    let (me, bundle) = (node.name(), node.bundle());
-    let mut responses = BTreeMap::from([(me.clone(), member::assent(node, me, permit, record).await?)]);
+    let (me, bundle) = (ctx.name(), ctx.bundle());
+    let mut responses = BTreeMap::from([(me.clone(), member::assent(ctx, me, permit, record).await?)]);
     let request = &v1::ProposeEpochRequest { order: Some(forwarded_request(permit)), record: record.to_bytes() };
     let call_peer = |peer: NodeName| async move {
-        let response = node.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;
+        let response = ctx.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;
         (peer, response)
     };
     let (mut calls, mut refused) = (peers.into_iter().map(call_peer).collect::<FuturesUnordered<_>>(), None);
@@ -233,13 +273,13 @@ async fn certify(
 }
 
 /// Asks every node to switch epochs and erase its old share. Returns the nodes that have not confirmed.
-async fn announce(node: &Arc<Node>, certificate: &EpochCertificate) -> Vec<String> {
-    let (bundle, request) = (node.bundle(), &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() });
+async fn announce(ctx: &Arc<ReshareContext>, certificate: &EpochCertificate) -> Vec<String> {
+    let (bundle, request) = (ctx.bundle(), &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() });
     let calls = bundle.roster().nodes.iter().map(|to| async move {
-        let outcome = if to.name == *node.name() {
-            member::on_certificate(node, request.clone()).await
+        let outcome = if to.name == *ctx.name() {
+            member::on_certificate(ctx, request.clone()).await
         } else {
-            node.peers.call_with_probe(&to.name, |mut p| async move { p.announce_epoch(request.clone()).await }).await
+            ctx.peers.call_with_probe(&to.name, |mut p| async move { p.announce_epoch(request.clone()).await }).await
         };
         outcome.is_err().then(|| to.name.to_string())
     });

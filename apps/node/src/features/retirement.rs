@@ -1,82 +1,147 @@
 //! Retires and destroys keys for clients. A majority of nodes must vote, and each evaluates the policy itself. The
 //! leader then sends the quorum certificate to every node and returns each node's progress.
 
-use super::erase::erase;
-use crate::approval::{cancel, stored_approvals};
-use crate::bundle;
-use crate::disk::commit;
-use crate::freeze;
-use crate::node::{Node, now};
-use crate::peers::retirements::{certificate_in, certificate_out, own_record, receive};
-use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority};
-use crate::request;
-use crate::wire;
+pub mod erase;
+pub mod gossip;
+
+use crate::clock::now;
+use crate::features::bundle::{self, BundleContext};
+use crate::features::freeze::{self, FreezeContext};
+use crate::features::shares::SharesContext;
+use crate::net::wire;
+use crate::pipeline::approval::{cancel, stored_approvals};
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest, Work, majority, request};
+use crate::state::disk::commit;
+use crate::state::extends;
+use erase::erase;
 use futures_util::future::join_all;
+use gossip::{certificate_in, certificate_out, own_record, receive};
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyState;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
+use tally_domain::ports::store::tokens::Vault;
 use tally_domain::reason::Cause;
-use tally_domain::{Edition, Intent, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, Edition, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, check_sign_times};
 use tally_signer::approval::{ApprovalQuery, check_not_rejected};
 use tally_signer::request::ClearedPermit;
 use tally_signer::retirement::{RetirementRequest, admit_retirement};
 
+/// The state and handles for retiring and destroying keys.
+pub struct RetirementContext {
+    pipeline: Arc<Pipeline>,
+    shares: Arc<SharesContext>,
+    freeze: Arc<FreezeContext>,
+    bundles: Arc<BundleContext>,
+    vault_store: Arc<dyn Vault>,
+    /// Each peer's digest when its certificates were last fetched. It never equals this node's if one was skipped.
+    fetched: RwLock<BTreeMap<NodeName, Digest>>,
+    /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
+    write_lock: tokio::sync::Mutex<()>,
+    /// Held while a secret is erased. It is a separate lock, so that a slow HSM does not delay retirements.
+    erase_lock: tokio::sync::Mutex<()>,
+}
+
+extends!(RetirementContext, pipeline: Pipeline);
+
+impl RetirementContext {
+    pub fn new(
+        pipeline: &Arc<Pipeline>,
+        shares: &Arc<SharesContext>,
+        freeze: &Arc<FreezeContext>,
+        bundles: &Arc<BundleContext>,
+        vault_store: Arc<dyn Vault>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pipeline: pipeline.clone(),
+            shares: shares.clone(),
+            freeze: freeze.clone(),
+            bundles: bundles.clone(),
+            vault_store,
+            fetched: RwLock::default(),
+            write_lock: tokio::sync::Mutex::default(),
+            erase_lock: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Whether a peer with this digest may have certificates that this node has not seen.
+    fn needs_fetch(&self, peer: &NodeName, digest: Digest) -> bool {
+        digest != self.retirements.digest() && self.fetched.read().get(peer) != Some(&digest)
+    }
+
+    /// Notes that this node has seen all certificates behind a peer's digest.
+    fn mark_fetched(&self, peer: &NodeName, digest: Digest) {
+        self.fetched.write().insert(peer.clone(), digest);
+    }
+}
+
 /// Retires or destroys a key for a client. If the operation is already certified, only completes it on the nodes that
 /// are behind.
 ///
 /// # Errors
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
-pub async fn retire_or_destroy(call: Call, kind: KeyRetirement) -> Result<v1::KeyEnd, Refusal> {
+pub async fn retire_or_destroy(
+    ctx: Arc<RetirementContext>,
+    call: Call,
+    kind: KeyRetirement,
+) -> Result<v1::KeyEnd, Refusal> {
     let request = call.verify(kind.action()).await?;
-    let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
-    let rule = if is_certified(&request, kind).await { String::new() } else { pipeline::run(request, admit).await? };
-    let retired = node.retirements.get(key).ok_or(Reason::Tampered)?;
-    own_record(node, &retired.vote)?;
-    let (bundle, certificate) = (node.bundle(), certificate_out(&retired.certificate));
-    let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(node, &at.name, key, &certificate))).await;
+    let (ctx, key) = (&ctx, &request.opened.intent().key.clone());
+    let rule = if is_certified(ctx, &request.opened, kind).await {
+        String::new()
+    } else {
+        pipeline::run(ctx, request, admit).await?
+    };
+    let retired = ctx.retirements.get(key).ok_or(Reason::Tampered)?;
+    own_record(ctx, &retired.vote)?;
+    let (bundle, certificate) = (ctx.bundle(), certificate_out(&retired.certificate));
+    let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(ctx, &at.name, key, &certificate))).await;
     Ok(v1::KeyEnd { rule, request_id: retired.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
 }
 
 /// Whether the operation is already certified and the client may request it. If so, it needs no more votes or
 /// approvals.
-async fn is_certified(Request { node, opened, .. }: &Request, kind: KeyRetirement) -> bool {
+async fn is_certified(ctx: &Arc<RetirementContext>, opened: &VerifiedIntent, kind: KeyRetirement) -> bool {
     let intent = opened.intent();
-    if node.retirements.state(&intent.key) < Some(kind.certified()) || check_still_valid(node, opened).is_err() {
+    if ctx.retirements.state(&intent.key) < Some(kind.certified()) || check_still_valid(ctx, opened).is_err() {
         return false;
     }
-    let _turn = Certify::prepare(node, intent).await;
-    let operation = node.with_key(&intent.key, |key| RetirementRequest::read(intent, key));
-    let decided = operation.and_then(|operation| ApprovalQuery::of(opened, &operation).decide(&node.bundle(), now()));
+    let _turn = Certify::prepare(ctx, intent).await;
+    let operation = ctx.with_key(&intent.key, |key| RetirementRequest::read(intent, key));
+    let decided = operation.and_then(|operation| ApprovalQuery::of(opened, &operation).decide(&ctx.bundle(), now()));
     decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
 }
 
 /// Checks that a request is either completed, or within its validity period and neither cancelled nor rejected.
-fn check_still_valid(node: &Node, opened: &VerifiedIntent) -> Result<(), Refusal> {
-    if request::stored_result(node, opened)?.is_some() {
+fn check_still_valid(ctx: &RetirementContext, opened: &VerifiedIntent) -> Result<(), Refusal> {
+    if request::stored_result(ctx, opened)?.is_some() {
         return Ok(());
     }
     let intent = opened.intent();
     check_sign_times(intent, now())?;
-    cancel::check_not_cancelled(node, &intent.tenant, intent.request_id)?;
-    check_not_rejected(&stored_approvals(node, &intent.tenant, intent.request_id)?)
+    cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
+    check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
-    let (name, freezes) = (opened.intent().key.clone(), node.freezes.ledger());
+fn admit(ctx: &RetirementContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
+    let (name, freezes) = (opened.intent().key.clone(), ctx.freezes.ledger());
     let permit =
-        node.with_key(&name, |key| admit_retirement(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
+        ctx.with_key(&name, |key| admit_retirement(opened, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     // The name of a pending key may still be assigned to a different key record.
-    let state = node.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(node.keys.get(&name)?.state));
+    let state = ctx.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(ctx.keys.get(&name)?.state));
     if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
 }
 
 struct Certify;
 
 impl Work for Certify {
+    type Context = RetirementContext;
     type Operation = RetirementRequest;
     /// The rule that permitted the request.
     type Response = String;
@@ -84,47 +149,47 @@ impl Work for Certify {
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     /// Fetches the record of a threshold key, because a witness has none of its own.
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
-        if node.hsm_keys.get(&intent.key).is_none() {
-            request::fetch_key_record(node, &intent.key).await;
+    async fn prepare<'a>(ctx: &'a Arc<RetirementContext>, intent: &Intent) -> ActionLock<'a> {
+        if ctx.hsm_keys.get(&intent.key).is_none() {
+            request::fetch_key_record(ctx, &intent.key).await;
         }
         None
     }
 
-    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<String>, Refusal> {
+    fn repeat(_: &RetirementContext, _: &Intent, _: &[u8]) -> Result<Option<String>, Refusal> {
         Ok(Some(String::new()))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<RetirementContext>,
         started: ClearedPermit<RetirementRequest>,
         running: &RunningRequest,
     ) -> Result<String, Refusal> {
-        let (own, vote) = (cast(node, &started).await?, started.vote());
+        let (own, vote) = (cast(ctx, &started).await?, started.vote());
         let proposal = &v1::ProposeKeyEndRequest {
             intent: Some(wire::envelope_out(started.verified().envelope())),
             bundle_digest: started.bundle().0.to_vec(),
             approvals: started.approvals().iter().map(wire::envelope_out).collect(),
-            retirement: node.retirements.get(&vote.key).map(|retired| certificate_out(&retired.certificate)),
+            retirement: ctx.retirements.get(&vote.key).map(|retired| certificate_out(&retired.certificate)),
         };
         let request_vote = |peer| async move {
-            check_updated(node, &peer)?;
-            Ok(node
+            check_updated(ctx, &peer)?;
+            Ok(ctx
                 .peers
                 .call_with_probe(&peer, |mut p| async move { p.propose_key_end(proposal.clone()).await })
                 .await?
                 .vote)
         };
-        let votes = majority::collect(node, own, request_vote, |statement, roster| {
+        let votes = majority::collect(ctx, own, request_vote, |statement, roster| {
             RetirementVote::verify(statement, roster).ok().and_then(|(by, peer_vote)| (peer_vote == vote).then_some(by))
         });
-        let (votes, needed) = (votes.await?, RetirementCertificate::votes_needed(node.bundle().roster()));
+        let (votes, needed) = (votes.await?, RetirementCertificate::votes_needed(ctx.bundle().roster()));
         if votes.len() < needed {
             return Err(Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available: votes.len() }));
         }
-        receive(node, RetirementCertificate { votes }).await?;
-        // `learn` has completed the request, unless another request for the same operation came first.
+        receive(ctx, RetirementCertificate { votes }).await?;
+        // `receive` has completed the request, unless another request for the same operation came first.
         running.complete(Default::default(), vote.to_bytes()).await?;
         Ok(started.rule().to_owned())
     }
@@ -135,47 +200,47 @@ impl Work for Certify {
 /// # Errors
 /// A [`Refusal`].
 pub async fn on_proposal(
-    node: &Arc<Node>,
+    ctx: &Arc<RetirementContext>,
     leader: NodeName,
     proposal: v1::ProposeKeyEndRequest,
 ) -> Result<v1::ProposeKeyEndResponse, Refusal> {
-    bundle::leader_bundle::check(node, &leader, &proposal.bundle_digest).await?;
+    bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
     if let Some(retirement) = proposal.retirement {
-        receive(node, certificate_in(retirement)).await?;
+        receive(ctx, certificate_in(retirement)).await?;
     }
-    let (mut request, _guard) = Request::from_leader(node, leader, proposal.intent).await?;
+    let (mut request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_in(Some(approval)));
     request.opened = request.opened.with_approvals(approvals.collect::<Result<_, _>>()?);
-    let _turn = Certify::prepare(node, request.opened.intent()).await;
-    let vote = cast(node, &pipeline::join(&request, admit).await?).await?;
+    let _turn = Certify::prepare(ctx, request.opened.intent()).await;
+    let vote = cast(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
     Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_out(&vote)) })
 }
 
 /// Signs this node's vote. It is on the disk before it is returned.
-async fn cast(node: &Node, started: &ClearedPermit<RetirementRequest>) -> Result<SignedMessage, Refusal> {
-    let (vote, batch) = started.sign_vote(&node.boot, now());
-    commit(node, batch).await?;
+async fn cast(ctx: &RetirementContext, started: &ClearedPermit<RetirementRequest>) -> Result<SignedMessage, Refusal> {
+    let (vote, batch) = started.sign_vote(&ctx.boot, now());
+    commit(ctx, batch).await?;
     Ok(vote)
 }
 
 /// Asks one node to apply a quorum certificate. Returns the state that the node reports, or the reason for the failure.
 async fn announce(
-    node: &Arc<Node>,
+    ctx: &Arc<RetirementContext>,
     to: &NodeName,
     key: &KeyName,
     certificate: &v1::KeyEndCertificate,
 ) -> v1::KeyEndAtNode {
     let response = async {
-        if to == node.name() {
-            return Ok(finish(node, key).await);
+        if to == ctx.name() {
+            return Ok(finish(ctx, key).await);
         }
-        check_updated(node, to)?;
-        if node.freezes.ledger().check_unfrozen(key).is_err() {
+        check_updated(ctx, to)?;
+        if ctx.freezes.ledger().check_unfrozen(key).is_err() {
             // The peer must not erase the key because it has missed the freeze.
-            freeze::gossip::announce_to(node, to).await;
+            freeze::gossip::announce_to(&ctx.freeze, to).await;
         }
         let request = v1::AnnounceKeyEndRequest { certificate: Some(certificate.clone()) };
-        node.peers.call_with_probe(to, |mut p| async move { p.announce_key_end(request).await }).await
+        ctx.peers.call_with_probe(to, |mut p| async move { p.announce_key_end(request).await }).await
     };
     let (state, reason) = match response.await {
         Ok(response) => (RetirementState::parse(&response.state), Reason::parse(&response.reason)),
@@ -190,20 +255,20 @@ async fn announce(
 /// # Errors
 /// As [`receive`].
 pub async fn on_announcement(
-    node: &Arc<Node>,
+    ctx: &Arc<RetirementContext>,
     request: v1::AnnounceKeyEndRequest,
 ) -> Result<v1::AnnounceKeyEndResponse, Refusal> {
-    let key = receive(node, certificate_in(request.certificate.unwrap_or_default())).await?;
-    Ok(finish(node, &key).await)
+    let key = receive(ctx, certificate_in(request.certificate.unwrap_or_default())).await?;
+    Ok(finish(ctx, &key).await)
 }
 
-async fn finish(node: &Node, key: &KeyName) -> v1::AnnounceKeyEndResponse {
-    let reason = erase(node, key).await.err().map_or("", |refusal| refusal.reason.as_str()).into();
-    v1::AnnounceKeyEndResponse { state: node.retirements.state(key).map_or("", RetirementState::as_str).into(), reason }
+async fn finish(ctx: &RetirementContext, key: &KeyName) -> v1::AnnounceKeyEndResponse {
+    let reason = erase(ctx, key).await.err().map_or("", |refusal| refusal.reason.as_str()).into();
+    v1::AnnounceKeyEndResponse { state: ctx.retirements.state(key).map_or("", RetirementState::as_str).into(), reason }
 }
 
 /// Fails for a peer that runs the first release. It lacks these calls and would otherwise appear unreachable.
-fn check_updated(node: &Node, peer: &NodeName) -> Result<(), Refusal> {
-    let is_older = node.peers.status(peer).edition == Some(Edition::One.number());
+fn check_updated(ctx: &RetirementContext, peer: &NodeName) -> Result<(), Refusal> {
+    let is_older = ctx.peers.status(peer).edition == Some(Edition::One.number());
     if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }
 }

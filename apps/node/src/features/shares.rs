@@ -1,15 +1,25 @@
 //! Monitors which key shares still exist. This node test-decrypts its own at startup and periodically, and its peers
 //! report theirs. Otherwise a lost share would be noticed only when another node fails, and the key would then be lost.
+//!
+//! `epochs` switches a key to its new shares, and `cleanup` erases the old ones.
 
+pub mod changes;
+pub mod cleanup;
+pub mod epochs;
+pub mod repair;
+pub mod request_ids;
 mod signers;
+mod state;
 
-use crate::node::shares::PeerShares;
+use crate::features::backup::{self, BackupContext};
+use crate::features::bans::state::Bans;
+use crate::state::keys::ShareError;
+use crate::state::{Core, extends};
 use crate::timings::{Task, timings};
+use changes::Epochs;
 pub use signers::{KeyHealth, count_by_health, key_signers};
+use state::{PeerShares, Shares};
 
-use crate::backup;
-use crate::node::Node;
-use crate::node::keys::ShareError;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,21 +35,59 @@ const PAGE_SIZE: usize = 1_000;
 /// Maximum keys that a peer may report. It exceeds any real cluster, and bounds the memory that a peer can consume.
 const KEYS_MAX: usize = 100_000;
 
+/// The state and handles for monitoring shares and switching epochs.
+pub struct SharesContext {
+    core: Arc<Core>,
+    bans: Arc<Bans>,
+    backup: Arc<BackupContext>,
+    health: Shares,
+    epochs: Epochs,
+}
+
+extends!(SharesContext, core: Core);
+
+impl SharesContext {
+    pub fn new(core: &Arc<Core>, bans: &Arc<Bans>, backup: &Arc<BackupContext>) -> Arc<Self> {
+        Arc::new(Self {
+            core: core.clone(),
+            bans: bans.clone(),
+            backup: backup.clone(),
+            health: Shares::default(),
+            epochs: Epochs::default(),
+        })
+    }
+
+    /// Whether this node's and its peers' shares can still be decrypted.
+    pub fn health(&self) -> &Shares {
+        &self.health
+    }
+
+    /// The changes of shares that are in progress.
+    pub fn epochs(&self) -> &Epochs {
+        &self.epochs
+    }
+
+    /// The version of the list that [`page`] serves. It grows when the state of a share or of its backup changes.
+    pub fn list_version(&self) -> u64 {
+        self.health.list_version() + self.backup.coverage_changes()
+    }
+}
+
 /// Tests this node's shares one at a time as they become due, until the runtime ends.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain(ctx: Arc<SharesContext>) {
     loop {
-        for entry in signers::active(&node) {
-            if entry.record.party(node.name()).is_some() && node.shares.is_due(&entry.record.name) {
+        for entry in signers::active(&ctx) {
+            if entry.record.party(ctx.name()).is_some() && ctx.health.is_due(&entry.record.name) {
                 // The decrypted share is dropped immediately.
-                let result = node.keys.unseal(&entry.record, node.name(), &*node.store, &*node.hsm).await.map(drop);
+                let result = ctx.keys.unseal(&entry.record, ctx.name(), &*ctx.store, &*ctx.hsm).await.map(drop);
                 // A share that was replaced or destroyed during the test is not lost.
-                let is_active = node.keys.get(&entry.record.name).is_some_and(|now| now.record == entry.record);
-                if is_active && node.retirements.get(&entry.record.name).is_none() {
-                    node.shares.record_test(&entry.record.name, share_state(&result));
+                let is_active = ctx.keys.get(&entry.record.name).is_some_and(|now| now.record == entry.record);
+                if is_active && ctx.retirements.get(&entry.record.name).is_none() {
+                    ctx.health.record_test(&entry.record.name, share_state(&result));
                 }
             }
         }
-        node.metrics.count_round(Task::Shares);
+        ctx.metrics.count_round(Task::Shares);
         tokio::time::sleep(timings().share_trial).await;
     }
 }
@@ -57,41 +105,41 @@ fn share_state(result: &Result<(), ShareError>) -> Option<ShareState> {
 }
 
 /// A page of this node's shares, for a peer.
-pub fn page(node: &Node, after: &str) -> v1::FetchSharesResponse {
-    let list_version = node.shares.list_version();
-    let rest = node.keys.all().into_iter().filter(|entry| entry.record.name.as_str() > after);
+pub fn page(ctx: &SharesContext, after: &str) -> v1::FetchSharesResponse {
+    let list_version = ctx.list_version();
+    let rest = ctx.keys.all().into_iter().filter(|entry| entry.record.name.as_str() > after);
     let shares = rest.take(PAGE_SIZE).map(|entry| v1::HeldShare {
         key: entry.record.name.to_string(),
         epoch: entry.record.epoch.0,
-        share: node.shares.own(&entry.record.name).map_or("", ShareState::as_str).into(),
-        backup: backup::peers::status_name(node, &entry.record).into(),
+        share: ctx.health.own(&entry.record.name).map_or("", ShareState::as_str).into(),
+        backup: backup::peers::status_name(&ctx.backup, &entry.record).into(),
     });
-    let recovery_key = node.backups.key_id().map(|id| id.0.to_vec()).unwrap_or_default();
+    let recovery_key = ctx.backup.backups().key_id().map(|id| id.0.to_vec()).unwrap_or_default();
     v1::FetchSharesResponse { list: list_version, shares: shares.collect(), recovery_key }
 }
 
 /// Fetches a peer's list of shares if its heartbeat announces a new version. Older releases have no list.
-pub async fn fetch_if_changed(node: &Arc<Node>, peer: &NodeName, list_version: u64) {
-    if !node.shares.needs_fetch(peer, list_version) {
+pub async fn fetch_if_changed(ctx: &Arc<SharesContext>, peer: &NodeName, list_version: u64) {
+    if !ctx.health.needs_fetch(peer, list_version) {
         return;
     }
-    match fetch(node, peer).await {
-        Ok(Some(reported)) => node.shares.record_report(peer, reported),
+    match fetch(ctx, peer).await {
+        Ok(Some(reported)) => ctx.health.record_report(peer, reported),
         // The list changed while it was read. The next heartbeat triggers a retry.
         Ok(None) => {}
         Err(refusal) => tracing::debug!(peer = %peer, %refusal, "cannot fetch the peer's list of shares"),
     }
 }
 
-async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<Option<PeerShares>, Refusal> {
+async fn fetch(ctx: &Arc<SharesContext>, peer: &NodeName) -> Result<Option<PeerShares>, Refusal> {
     // The peer's list must have its shares of these keys. Of keys that become active later nothing is known yet.
-    let mut active = node.keys.all();
+    let mut active = ctx.keys.all();
     active.retain(|entry| entry.state == KeyState::Active && entry.record.participants.contains(peer));
     let (mut after, mut list_version, mut listed) = (String::new(), None, HashMap::new());
     let mut backups = backup::peers::initial_report(&active);
     let complete = loop {
         let request = v1::FetchSharesRequest { after: after.clone() };
-        let page = node.peers.call(peer, |mut p| async move { p.fetch_shares(request).await }).await?;
+        let page = ctx.peers.call(peer, |mut p| async move { p.fetch_shares(request).await }).await?;
         if *list_version.get_or_insert(page.list) != page.list {
             return Ok(None);
         }
@@ -106,12 +154,12 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<Option<PeerShares>, 
             next => break next.is_none(),
         }
     };
-    node.backups.inventory().peers.insert(peer.clone(), backups);
-    for entry in node.keys.all() {
+    ctx.backup.backups().inventory().peers.insert(peer.clone(), backups);
+    for entry in ctx.keys.all() {
         if let Some((peer_epoch, _)) =
             listed.get(entry.record.name.as_str()).filter(|(peer_epoch, _)| *peer_epoch > entry.record.epoch)
         {
-            node.epochs.schedule(&entry.record.name, Duration::ZERO, Some(*peer_epoch));
+            ctx.epochs.schedule(&entry.record.name, Duration::ZERO, Some(*peer_epoch));
         }
     }
     let state = |name: &KeyName, epoch| match listed.get(name.as_str()) {

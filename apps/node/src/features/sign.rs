@@ -2,6 +2,7 @@
 //! effects, `drive` runs a session, `join` answers another node that leads, and `presign` works ahead of requests.
 
 pub mod approved;
+mod checks;
 pub mod drive;
 mod host;
 pub mod hsm;
@@ -9,10 +10,20 @@ pub mod join;
 mod messages;
 pub mod pending_checks;
 pub mod presign;
+pub mod sessions;
 
-use crate::node::Node;
-use crate::request::{decisions, offload_if};
+use crate::features::backup::BackupContext;
+use crate::features::bans::state::Bans;
+use crate::features::bundle::BundleContext;
+use crate::features::heartbeat::HeartbeatContext;
+use crate::features::shares::SharesContext;
+use crate::net::load::Load;
+use crate::pipeline::request::{decisions, offload_if};
+use crate::pipeline::state::Pipeline;
+use crate::state::extends;
+use checks::Checks;
 use host::NodeHost;
+use sessions::Sessions;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
@@ -20,33 +31,93 @@ use tally_domain::dsse::Envelope;
 use tally_domain::{ClientId, Reason, Refusal};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::lead;
+use tally_signer::presign::Pool;
+use tally_signer::reservations::holds::Holds;
 
 /// Longest time for one call, all attempts included.
 const SIGN_DEADLINE: Duration = Duration::from_secs(20);
+
+/// The state and handles for signing.
+pub struct SignContext {
+    pipeline: Arc<Pipeline>,
+    bans: Arc<Bans>,
+    backup: Arc<BackupContext>,
+    shares: Arc<SharesContext>,
+    bundles: Arc<BundleContext>,
+    heartbeat: Arc<HeartbeatContext>,
+    load: Arc<Load>,
+    sessions: Arc<Sessions>,
+    presignatures: Arc<Pool>,
+    checks: Checks,
+    /// Limit budget that this node's sessions are about to vote for.
+    holds: Arc<Holds>,
+}
+
+extends!(SignContext, pipeline: Pipeline);
+
+impl SignContext {
+    /// Loads the state from the store.
+    pub fn load(
+        pipeline: &Arc<Pipeline>,
+        bans: &Arc<Bans>,
+        backup: &Arc<BackupContext>,
+        shares: &Arc<SharesContext>,
+        bundles: &Arc<BundleContext>,
+        heartbeat: &Arc<HeartbeatContext>,
+        load: Arc<Load>,
+    ) -> anyhow::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            pipeline: pipeline.clone(),
+            bans: bans.clone(),
+            backup: backup.clone(),
+            shares: shares.clone(),
+            bundles: bundles.clone(),
+            heartbeat: heartbeat.clone(),
+            load,
+            sessions: Arc::default(),
+            presignatures: Arc::new(Pool::new(
+                pipeline.config.name.clone(),
+                pipeline.config.signing.presignatures.into(),
+            )),
+            checks: Checks::load(&*pipeline.store, &pipeline.keys)?,
+            holds: Arc::default(),
+        }))
+    }
+
+    /// The protocol sessions that this node takes part in.
+    pub fn sessions(&self) -> &Arc<Sessions> {
+        &self.sessions
+    }
+
+    /// The presignature pool.
+    pub fn presignatures(&self) -> &Arc<Pool> {
+        &self.presignatures
+    }
+}
 
 /// Signs for a client and returns the encoded result. The same intent always gets the same bytes.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
-    let (opened, origin) = decisions::verify_intent(node, caller, envelope).await?;
-    sign_verified(node, opened, origin).await
+pub async fn sign(ctx: &Arc<SignContext>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
+    let (opened, origin) = decisions::verify_intent(ctx, caller, envelope).await?;
+    sign_verified(ctx, opened, origin).await
 }
 
 /// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign_verified(node: &Arc<Node>, opened: VerifiedIntent, origin: Origin) -> Result<Vec<u8>, Refusal> {
+pub async fn sign_verified(ctx: &Arc<SignContext>, opened: VerifiedIntent, origin: Origin) -> Result<Vec<u8>, Refusal> {
     let is_large = opened.intent().detached.is_some();
     let work = async {
-        match node.hsm_keys.get_for_tenant(&opened.intent().tenant, &opened.intent().key) {
-            Some(held) => hsm::sign(node, opened, origin, held).await,
+        match ctx.hsm_keys.get_for_tenant(&opened.intent().tenant, &opened.intent().key) {
+            Some(held) => hsm::sign(ctx, opened, origin, held).await,
             None => {
-                node.check_owner()?;
-                lead::sign(&NodeHost::new(node), &opened, &origin).await
+                ctx.check_owner()?;
+                lead::sign(&NodeHost::new(ctx), &opened, &origin).await
             }
         }
     };
-    tokio::time::timeout(SIGN_DEADLINE, offload_if(node, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
+    tokio::time::timeout(SIGN_DEADLINE, offload_if(ctx, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
 }

@@ -1,11 +1,16 @@
 //! The node's side of state sync (`tally_signer::state_sync`). An existing node serves its used request IDs, limit
 //! reservations and key names, and a new machine fetches them.
 
-use super::{retirements, send_heartbeat};
-use crate::disk::commit;
-use crate::freeze;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::freeze::{self, FreezeContext};
+use crate::features::heartbeat::{HeartbeatContext, send_heartbeat};
+use crate::features::retirement::{self, RetirementContext};
+use crate::features::shares::SharesContext;
+use crate::state::disk::commit;
+use crate::state::{Core, extends};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::store::{Store, WriteBatch};
@@ -19,35 +24,80 @@ use tally_signer::state_sync::{self, CertifiedKey, KeyControl, PAGE_ROWS, SyncHo
 /// vote.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// The state and handles for state sync.
+pub struct StateSyncContext {
+    core: Arc<Core>,
+    shares: Arc<SharesContext>,
+    freeze: Arc<FreezeContext>,
+    retirement: Arc<RetirementContext>,
+    heartbeat: Arc<HeartbeatContext>,
+    /// The error of the last call to each sync source, if it failed.
+    errors: Mutex<BTreeMap<NodeName, Reason>>,
+}
+
+extends!(StateSyncContext, core: Core);
+
+impl StateSyncContext {
+    pub fn new(
+        core: &Arc<Core>,
+        shares: &Arc<SharesContext>,
+        freeze: &Arc<FreezeContext>,
+        retirement: &Arc<RetirementContext>,
+        heartbeat: &Arc<HeartbeatContext>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            core: core.clone(),
+            shares: shares.clone(),
+            freeze: freeze.clone(),
+            retirement: retirement.clone(),
+            heartbeat: heartbeat.clone(),
+            errors: Mutex::default(),
+        })
+    }
+
+    /// Returns the reason why a sync source is stalled.
+    fn last_error(&self, source: &NodeName) -> Option<Reason> {
+        self.errors.lock().get(source).copied()
+    }
+
+    /// Records the outcome of a call to a sync source. Returns whether it differs from the previous one.
+    fn record_outcome(&self, source: &NodeName, error: Option<Reason>) -> bool {
+        let mut errors = self.errors.lock();
+        let before = errors.remove(source);
+        errors.extend(error.map(|reason| (source.clone(), reason)));
+        before != error
+    }
+}
+
 /// Returns a page of state for a new machine.
 ///
 /// # Errors
 /// As [`state_sync::build_page`].
 pub fn serve_page(
-    node: &Node,
+    ctx: &StateSyncContext,
     requester: &NodeName,
     request: &v1::HandOverRequest,
 ) -> Result<v1::HandOverResponse, Refusal> {
-    let (bundle, requester) = (node.bundle(), (requester, request.identity.as_str()));
-    let rows = state_sync::build_page(&*node.store, bundle.roster(), requester, &request.cursor, PAGE_ROWS, now())?;
+    let (bundle, requester) = (ctx.bundle(), (requester, request.identity.as_str()));
+    let rows = state_sync::build_page(&*ctx.store, bundle.roster(), requester, &request.cursor, PAGE_ROWS, now())?;
     Ok(v1::HandOverResponse { page: rows })
 }
 
 /// Syncs from all sync sources concurrently, without a timeout. Returns immediately if this machine already votes.
-pub async fn run(node: Arc<Node>) {
-    if !node.state_sync.in_progress() {
+pub async fn run(ctx: Arc<StateSyncContext>) {
+    if !ctx.state_sync.in_progress() {
         return;
     }
     tracing::info!(
         "this machine is new: it votes after it has copied the used request IDs, limit reservations and key names \
          from its peers"
     );
-    tokio::spawn(report_too_few_sources(node.clone()));
-    let host = SyncingNode(&node);
+    tokio::spawn(report_too_few_sources(ctx.clone()));
+    let host = SyncingNode(&ctx);
     loop {
-        join_all(node.peers.by_reachability().iter().map(|peer| sync_from(&host, peer))).await;
+        join_all(ctx.peers.by_reachability().iter().map(|peer| sync_from(&host, peer))).await;
         // Prevent epoch switches between reading a key's row and updating the in-memory state.
-        let switching = node.epochs.switch_lock.lock().await;
+        let switching = ctx.shares.epochs().switch_lock.lock().await;
         let finished = state_sync::finish(&host).await;
         drop(switching);
         match finished {
@@ -57,19 +107,19 @@ pub async fn run(node: Arc<Node>) {
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    node.buckets.clear();
-    node.state_sync.mark_finished();
-    for row in node.store.sync_sources().unwrap_or_default() {
+    ctx.buckets.clear();
+    ctx.state_sync.mark_finished();
+    for row in ctx.store.sync_sources().unwrap_or_default() {
         tracing::info!(teller = %row.sync_source, row.ids, row.reservations, row.names, all = row.is_done(), "synced from this source");
     }
     tracing::info!("state sync is finished; this node votes now");
-    join_all(node.peers.by_reachability().iter().map(|peer| send_heartbeat(&node, peer))).await;
+    join_all(ctx.peers.by_reachability().iter().map(|peer| send_heartbeat(&ctx.heartbeat, peer))).await;
 }
 
 /// Logs once if too few sync sources are left. This may become apparent only from a bundle that arrives later.
-async fn report_too_few_sources(node: Arc<Node>) {
-    while node.state_sync.in_progress() {
-        if let Ok(Some(progress)) = SyncProgress::read(&*node.store, node.bundle().roster(), node.name())
+async fn report_too_few_sources(ctx: Arc<StateSyncContext>) {
+    while ctx.state_sync.in_progress() {
+        if let Ok(Some(progress)) = SyncProgress::read(&*ctx.store, ctx.bundle().roster(), ctx.name())
             && progress.quorum.spare().is_none()
         {
             let (left, needed) = (progress.sync_sources.len(), progress.quorum.votes());
@@ -88,7 +138,7 @@ async fn report_too_few_sources(node: Arc<Node>) {
 async fn sync_from(host: &SyncingNode<'_>, teller: &NodeName) {
     loop {
         let result = state_sync::sync_page(host, teller).await;
-        let is_new = host.0.state_sync.record_outcome(teller, result.as_ref().err().map(|refusal| refusal.reason));
+        let is_new = host.0.record_outcome(teller, result.as_ref().err().map(|refusal| refusal.reason));
         match result {
             Ok(true) => continue,
             Ok(false) => return,
@@ -103,25 +153,25 @@ async fn sync_from(host: &SyncingNode<'_>, teller: &NodeName) {
 ///
 /// # Errors
 /// As [`SyncProgress::read`].
-pub fn status(node: &Node) -> Result<Option<v1::Learning>, Refusal> {
+pub fn status(ctx: &StateSyncContext) -> Result<Option<v1::Learning>, Refusal> {
     // Use the flag that rejects calls. The store shows state sync as finished slightly earlier.
-    if !node.state_sync.in_progress() {
+    if !ctx.state_sync.in_progress() {
         return Ok(None);
     }
-    let progress = SyncProgress::of_new_machine(&*node.store, node.bundle().roster(), node.name())?;
+    let progress = SyncProgress::of_new_machine(&*ctx.store, ctx.bundle().roster(), ctx.name())?;
     let sources = progress.sync_sources.iter().map(|row| v1::Teller {
         node: row.sync_source.to_string(),
         done: row.is_done(),
         ids: row.ids,
         claims: row.reservations,
         names: row.names,
-        trouble: node.state_sync.last_error(&row.sync_source).map_or("", Reason::as_str).into(),
+        trouble: ctx.last_error(&row.sync_source).map_or("", Reason::as_str).into(),
     });
     let needed = u32::try_from(progress.quorum.votes()).unwrap_or(u32::MAX);
     Ok(Some(v1::Learning { needed, tellers: sources.collect() }))
 }
 
-struct SyncingNode<'a>(&'a Arc<Node>);
+struct SyncingNode<'a>(&'a Arc<StateSyncContext>);
 
 impl SyncHost for SyncingNode<'_> {
     fn boot(&self) -> &BootIdentity {
@@ -145,22 +195,26 @@ impl SyncHost for SyncingNode<'_> {
     }
 
     async fn fetch(&self, source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal> {
-        let node = self.0;
+        let ctx = self.0;
         // Require a heartbeat first. It proves the sync source's identity key, and shows its bans and whether it was
         // restored.
-        node.peers.status(source).incarnation.ok_or(Reason::Signers)?;
-        node.peers.check_fence(source)?;
-        let request = v1::HandOverRequest { identity: node.hsm.identity().to_string(), cursor };
-        Ok(node.peers.call(source, |mut p| async move { p.hand_over(request).await }).await?.page)
+        ctx.peers.status(source).incarnation.ok_or(Reason::Signers)?;
+        ctx.peers.check_fence(source)?;
+        let request = v1::HandOverRequest { identity: ctx.hsm.identity().to_string(), cursor };
+        Ok(ctx.peers.call(source, |mut p| async move { p.hand_over(request).await }).await?.page)
     }
 
     async fn store_control(&self, source: &NodeName, stop: KeyControl) -> Result<(), Refusal> {
         let stored = match stop {
             KeyControl::Unfreeze(certificate) => {
-                freeze::gossip::store_unfreeze(self.0, source, certificate).await.map(drop)
+                freeze::gossip::store_unfreeze(&self.0.freeze, source, certificate).await.map(drop)
             }
-            KeyControl::Freeze(statement) => freeze::gossip::store_freeze(self.0, source, statement).await.map(drop),
-            KeyControl::Retirement(certificate) => retirements::receive_listed(self.0, source, certificate).await,
+            KeyControl::Freeze(statement) => {
+                freeze::gossip::store_freeze(&self.0.freeze, source, statement).await.map(drop)
+            }
+            KeyControl::Retirement(certificate) => {
+                retirement::gossip::receive_listed(&self.0.retirement, source, certificate).await
+            }
         };
         match stored {
             // A third node has too many freezes, or has had one name assigned to two keys. That must not stall this

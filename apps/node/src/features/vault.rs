@@ -3,10 +3,12 @@
 
 pub mod call;
 mod create_keys;
+mod data_keys;
 pub mod domain;
 pub mod issue;
 mod maintain;
 mod rows;
+pub mod state;
 pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -15,8 +17,10 @@ pub use create_keys::{first_keys, new_data_key, new_index_key, new_kek};
 pub use maintain::{destroy_marked_keys, retire_index, rewrap, rotations, run_maintenance};
 pub use rows::{DecryptedRow, decrypt, encrypt, fingerprints};
 
-use crate::node::Node;
-use crate::node::vaults::LoadedDomain;
+use crate::features::hsm_backup::HsmBackupContext;
+use crate::pipeline::state::Pipeline;
+use crate::state::extends;
+use state::{LoadedDomain, Vaults};
 use std::sync::Arc;
 use tally_domain::ports::hsm::IndexKeyId;
 use tally_domain::ports::store::tokens::IndexKeyRow;
@@ -25,6 +29,26 @@ use tally_domain::{DomainName, HsmKeyRecord, Reason, Refusal, SecretBytes};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::tokens::DomainView;
 use tally_tokenization::{Pan, pan::Form};
+
+/// The state and handles for the card vault.
+pub struct VaultContext {
+    pipeline: Arc<Pipeline>,
+    hsm_backup: Arc<HsmBackupContext>,
+    vaults: Vaults,
+}
+
+extends!(VaultContext, pipeline: Pipeline);
+
+impl VaultContext {
+    pub fn new(pipeline: &Arc<Pipeline>, hsm_backup: &Arc<HsmBackupContext>, vaults: Vaults) -> Arc<Self> {
+        Arc::new(Self { pipeline: pipeline.clone(), hsm_backup: hsm_backup.clone(), vaults })
+    }
+
+    /// The token domains and their cached data keys.
+    pub fn vaults(&self) -> &Vaults {
+        &self.vaults
+    }
+}
 
 /// The token domain that a key's record belongs to.
 pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
@@ -35,14 +59,14 @@ pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
 /// Calls `admit` with the domain that the intent names. Only the home node can load the domain, so `admit` must fail on
 /// any other node.
 fn with_domain<T>(
-    node: &Node,
+    ctx: &VaultContext,
     opened: VerifiedIntent,
     admit: impl FnOnce(VerifiedIntent, DomainView<'_>, Option<&LoadedDomain>) -> Result<T, Refusal>,
 ) -> Result<(T, Arc<LoadedDomain>), Refusal> {
-    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
-    let is_home = held.record.home == *node.name();
-    let loaded = if is_home { Some(node.vaults.load(&domain_of(&held.record)?)?) } else { None };
-    let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), node.freezes.ledger());
+    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
+    let is_home = held.record.home == *ctx.name();
+    let loaded = if is_home { Some(ctx.vaults.load(&domain_of(&held.record)?)?) } else { None };
+    let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), ctx.freezes.ledger());
     let view = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
     Ok((admit(opened, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }
@@ -62,13 +86,13 @@ pub fn revealed_bytes(pan: Pan, form: Form) -> SecretBytes {
 
 /// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a
 /// later call succeeds.
-pub async fn scrub_wal(node: &Arc<Node>) {
-    let store = node.vaults.store.clone();
+pub async fn scrub_wal(ctx: &Arc<VaultContext>) {
+    let store = ctx.vaults.store.clone();
     match tokio::task::spawn_blocking(move || store.purge_wal()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::warn!(%error, "deleted data remains in the write-ahead log");
-            node.vaults.wake.notify_one();
+            ctx.vaults.wake.notify_one();
         }
         Err(_) => tracing::error!("the write-ahead log was not emptied"),
     }

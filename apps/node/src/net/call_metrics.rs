@@ -85,7 +85,7 @@ mod tests {
     fn call_outcome_comes_from_a_fixed_set_of_labels() {
         let head = |status: Status| status.into_http::<Body>().into_parts().0.headers;
         assert_eq!(outcome(&http::HeaderMap::new()), "ok");
-        assert_eq!(outcome(&head(crate::wire::reply::status(&Reason::PolicyDenied.into()))), "POLICY_DENIED");
+        assert_eq!(outcome(&head(crate::net::wire::reply::status(&Reason::PolicyDenied.into()))), "POLICY_DENIED");
         assert_eq!(outcome(&head(Status::unimplemented(""))), UNKNOWN);
         assert_eq!(outcome(&head(Status::cancelled("x"))), "cancelled");
         assert_eq!(outcome(&head(Status::unknown("made up by somebody"))), "other");

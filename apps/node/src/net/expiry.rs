@@ -4,7 +4,7 @@
 use crate::clock::now;
 use crate::net::caller::Caller;
 use crate::net::tls::Tls;
-use crate::wire::reply;
+use crate::net::wire::reply;
 use http::{HeaderMap, Request, Response};
 use hyper::body::{Bytes, Frame, SizeHint};
 use std::pin::Pin;

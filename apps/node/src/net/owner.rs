@@ -7,10 +7,9 @@
 
 use crate::clock::now;
 use crate::net::caller::Caller;
-use crate::net::forwarded_caller;
-use crate::net::links;
 use crate::net::tls::Tls;
-use crate::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::net::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::net::{forwarded_caller, links};
 use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

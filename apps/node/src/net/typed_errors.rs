@@ -1,7 +1,7 @@
 //! Adds a typed reason to errors that the gRPC library raises before a handler runs: invalid protobuf bodies and
 //! oversized messages. They would otherwise be plain INTERNAL and OUT_OF_RANGE.
 
-use crate::wire::reply;
+use crate::net::wire::reply;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tally_domain::Reason;

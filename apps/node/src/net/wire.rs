@@ -8,7 +8,6 @@ pub mod write_batch;
 pub use fence::*;
 pub use freeze::*;
 use tally_domain::activation::BundleCertificate;
-
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, Signature};
 use tally_domain::key::KeyCertificate;

@@ -9,12 +9,11 @@ mod view;
 pub use gossip::{broadcast_result, deliver_result, gossip_pending, on_announcement};
 pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
 
-use crate::disk::commit;
-use crate::node::approvals::RequestName;
-use crate::node::{Node, now};
-use crate::request;
-use crate::request::decisions;
-use crate::request::tenants;
+use crate::clock::now;
+use crate::pipeline::request::{self, decisions, tenants};
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::RequestName;
+use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, Origin};
@@ -85,23 +84,23 @@ impl DecodedRequest {
 ///
 /// # Errors
 /// As [`admit::subject`].
-pub async fn decode(node: &Arc<Node>, opened: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
+pub async fn decode(ctx: &Arc<Pipeline>, opened: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
     let name = opened.intent().key.clone();
     if ShareChange::ACTIONS.contains(&opened.intent().action) {
-        request::fetch_key_record(node, &name).await;
-        let operation = node.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
-        let votes = u32::try_from(Quorum::of(node.bundle().roster()).votes()).unwrap_or(u32::MAX);
+        request::fetch_key_record(ctx, &name).await;
+        let operation = ctx.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
+        let votes = u32::try_from(Quorum::of(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
         return Ok(DecodedRequest::Shares(Box::new(opened), Box::new(operation), votes));
     }
     if KeyRetirement::of(opened.intent().action).is_some() {
-        if node.hsm_keys.get(&name).is_none() {
-            request::fetch_key_record(node, &name).await;
+        if ctx.hsm_keys.get(&name).is_none() {
+            request::fetch_key_record(ctx, &name).await;
         }
-        let operation = node.with_key(&name, |key| RetirementRequest::read(opened.intent(), key))?;
-        let votes = u32::try_from(RetirementCertificate::votes_needed(node.bundle().roster())).unwrap_or(u32::MAX);
+        let operation = ctx.with_key(&name, |key| RetirementRequest::read(opened.intent(), key))?;
+        let votes = u32::try_from(RetirementCertificate::votes_needed(ctx.bundle().roster())).unwrap_or(u32::MAX);
         return Ok(DecodedRequest::KeyRetirement(Box::new(opened), operation, votes));
     }
-    if let Some(held) = node.hsm_keys.get(&name) {
+    if let Some(held) = ctx.hsm_keys.get(&name) {
         if held.is_domain() {
             if held.record.tenant != opened.intent().tenant {
                 return Err(Reason::DomainNotFound.into());
@@ -111,7 +110,7 @@ pub async fn decode(node: &Arc<Node>, opened: VerifiedIntent, peer: &NodeName) -
         let subject = hsm_sign::subject(opened, &held.record, held.state())?;
         return Ok(DecodedRequest::Hsm(Box::new(subject)));
     }
-    let held = request::get_or_fetch_key(node, peer, &name).await;
+    let held = request::get_or_fetch_key(ctx, peer, &name).await;
     let key = held.as_ref().map(|(record, state)| (&**record, *state));
     Ok(DecodedRequest::Threshold(Box::new(admit::subject(opened, key)?)))
 }
@@ -120,18 +119,18 @@ pub async fn decode(node: &Arc<Node>, opened: VerifiedIntent, peer: &NodeName) -
 ///
 /// # Errors
 /// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
-pub async fn decode_row(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
+pub async fn decode_row(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    let opened = request::content::verify_with_content(node, envelope, &Origin::Peer(row.owner.clone())).await?;
-    decode(node, opened, &row.owner).await
+    let opened = request::content::verify_with_content(ctx, envelope, &Origin::Peer(row.owner.clone())).await?;
+    decode(ctx, opened, &row.owner).await
 }
 
 /// The approvals and rejections of a request.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn stored_approvals(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Vec<ApprovalRow>, Refusal> {
-    Ok(node.store.approvals(tenant, &request)?)
+pub fn stored_approvals(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Vec<ApprovalRow>, Refusal> {
+    Ok(ctx.store.approvals(tenant, &request)?)
 }
 
 /// Runs `decide`. If the request needs approvals, runs it again with those that this node has.
@@ -139,30 +138,35 @@ pub fn stored_approvals(node: &Node, tenant: &Tenant, request: RequestId) -> Res
 /// # Errors
 /// As `decide`; `REJECTED`, `CANCELLED`.
 pub async fn decide_with_approvals<T>(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     mut decide: impl FnMut(VerifiedIntent) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    cancel::check_not_cancelled(node, &opened.intent().tenant, opened.intent().request_id)?;
+    cancel::check_not_cancelled(ctx, &opened.intent().tenant, opened.intent().request_id)?;
     let missing = match decide(opened.clone()) {
         Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal,
         decided => return decided,
     };
     let intent = opened.intent();
-    let rows = stored_approvals(node, &intent.tenant, intent.request_id)?;
+    let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
     check_not_rejected(&rows)?;
     if rows.is_empty() {
         return Err(missing);
     }
-    let decoded = decode(node, opened.clone(), node.name()).await?;
-    decide(opened.clone().with_approvals(decoded.policy_query().valid_approvals(&node.bundle(), &rows, now())))
+    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
+    decide(opened.clone().with_approvals(decoded.policy_query().valid_approvals(&ctx.bundle(), &rows, now())))
 }
 
 /// Logs why this node does not sign a client's request. A request that lacks approvals becomes pending.
-pub async fn queue_or_refuse(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, refusal: Refusal) -> Refusal {
+pub async fn queue_or_refuse(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    origin: Origin,
+    refusal: Refusal,
+) -> Refusal {
     match refusal.reason {
-        Reason::ApprovalsRequired => queue_for_approval(node, opened, origin, refusal).await,
-        _ => decisions::log_refusal(node, opened, origin, refusal).await,
+        Reason::ApprovalsRequired => queue_for_approval(ctx, opened, origin, refusal).await,
+        _ => decisions::log_refusal(ctx, opened, origin, refusal).await,
     }
 }
 
@@ -170,38 +174,38 @@ pub async fn queue_or_refuse(node: &Arc<Node>, opened: &VerifiedIntent, origin: 
 ///
 /// # Errors
 /// `REJECTED`, `CANCELLED`; `STORAGE`, `TAMPERED`.
-pub fn check_open(node: &Node, tenant: &Tenant, request: RequestId, rows: &[ApprovalRow]) -> Result<(), Refusal> {
+pub fn check_open(ctx: &Pipeline, tenant: &Tenant, request: RequestId, rows: &[ApprovalRow]) -> Result<(), Refusal> {
     check_not_rejected(rows)?;
-    cancel::check_not_cancelled(node, tenant, request)
+    cancel::check_not_cancelled(ctx, tenant, request)
 }
 
 /// Stores a client's request as pending approval and announces it to every node. Returns the error for the client.
-async fn queue_for_approval(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, missing: Refusal) -> Refusal {
-    match start_pending(node, opened, origin.clone(), &missing).await {
+async fn queue_for_approval(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, origin: Origin, missing: Refusal) -> Refusal {
+    match start_pending(ctx, opened, origin.clone(), &missing).await {
         Ok(name) => {
-            gossip::announce_to_all(node, &name).await;
+            gossip::announce_to_all(ctx, &name).await;
             missing
         }
         Err(refusal) if refusal.reason == Reason::Overloaded => {
-            decisions::log_refusal(node, opened, origin, refusal).await
+            decisions::log_refusal(ctx, opened, origin, refusal).await
         }
         Err(refusal) => refusal,
     }
 }
 
 async fn start_pending(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     origin: Origin,
     missing: &Refusal,
 ) -> Result<RequestName, Refusal> {
-    let decoded = decode(node, opened.clone(), node.name()).await?;
-    let _learning = node.approvals.write_lock().await;
-    let is_new = store_pending(node, &decoded, origin, node.name(), missing).await?;
+    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
+    let _lock = ctx.approvals.write_lock().await;
+    let is_new = store_pending(ctx, &decoded, origin, ctx.name(), missing).await?;
     let intent = opened.intent();
     let name = (intent.tenant.clone(), intent.request_id);
     if is_new {
-        node.approvals.mark_changed(&name);
+        ctx.approvals.mark_changed(&name);
     }
     Ok(name)
 }
@@ -209,46 +213,46 @@ async fn start_pending(
 /// Stores a request as pending, unless it already is under the active bundle. Returns whether it was newly stored. The
 /// caller must hold the guard of [`write_lock`](crate::node::approvals::Approvals::learning).
 async fn store_pending(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     decoded: &DecodedRequest,
     origin: Origin,
     owner: &NodeName,
     missing: &Refusal,
 ) -> Result<bool, Refusal> {
     let (opened, intent) = (decoded.opened(), decoded.opened().intent());
-    let stored = pending_row(node, &intent.tenant, intent.request_id)?;
-    let is_new = stored.is_none_or(|row| row.bundle != node.bundle().digest());
+    let stored = pending_row(ctx, &intent.tenant, intent.request_id)?;
+    let is_new = stored.is_none_or(|row| row.bundle != ctx.bundle().digest());
     let batch = if is_new {
-        let all = node.store.pending_approvals()?;
-        let tenants = tenants::in_roster(node.bundle().roster());
+        let all = ctx.store.pending_approvals()?;
+        let tenants = tenants::in_roster(ctx.bundle().roster());
         if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
                 "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }
-        decoded.policy_query().pending_batch(&node.bundle(), owner, &node.boot, now())
+        decoded.policy_query().pending_batch(&ctx.bundle(), owner, &ctx.boot, now())
     } else {
         WriteBatch::default()
     };
-    decisions::log_pending(node, opened, origin, missing, batch).await?;
+    decisions::log_pending(ctx, opened, origin, missing, batch).await?;
     Ok(is_new)
 }
 
 /// Whether this node knows a request through the approval workflow: it is pending, has approvals, or was cancelled.
-pub fn is_known(node: &Node, row: &RequestRow) -> bool {
+pub fn is_known(ctx: &Pipeline, row: &RequestRow) -> bool {
     let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
-    let is_pending = pending_row(node, tenant, request).is_ok_and(|row| row.is_some());
-    let has_approvals = || stored_approvals(node, tenant, request).is_ok_and(|rows| !rows.is_empty());
-    is_pending || has_approvals() || cancel::check_not_cancelled(node, tenant, request).is_err()
+    let is_pending = pending_row(ctx, tenant, request).is_ok_and(|row| row.is_some());
+    let has_approvals = || stored_approvals(ctx, tenant, request).is_ok_and(|rows| !rows.is_empty());
+    is_pending || has_approvals() || cancel::check_not_cancelled(ctx, tenant, request).is_err()
 }
 
 /// The stored row of a request, if it is pending approval here.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn pending_row(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Option<PendingApprovalRow>, Refusal> {
-    Ok(node.store.pending_approval(tenant, &request)?)
+pub fn pending_row(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Option<PendingApprovalRow>, Refusal> {
+    Ok(ctx.store.pending_approval(tenant, &request)?)
 }
 
 /// Whether a pending request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
@@ -260,13 +264,13 @@ fn is_expired(row: &PendingApprovalRow, now: UnixMillis) -> bool {
 ///
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `REJECTED`, `CANCELLED`, `EXPIRED`, `NOT_WAITING`.
-pub fn find_pending(node: &Node, tenant: &Tenant, request: RequestId) -> Result<PendingApprovalRow, Refusal> {
-    cancel::check_not_cancelled(node, tenant, request)?;
-    if let Some(row) = pending_row(node, tenant, request)? {
+pub fn find_pending(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<PendingApprovalRow, Refusal> {
+    cancel::check_not_cancelled(ctx, tenant, request)?;
+    if let Some(row) = pending_row(ctx, tenant, request)? {
         return if is_expired(&row, now()) { Err(Reason::Expired.into()) } else { Ok(row) };
     }
-    let row = node.store.request(tenant, &request)?.ok_or(Reason::RequestNotFound)?;
-    check_not_rejected(&stored_approvals(node, tenant, request)?)?;
+    let row = ctx.store.request(tenant, &request)?.ok_or(Reason::RequestNotFound)?;
+    check_not_rejected(&stored_approvals(ctx, tenant, request)?)?;
     Err(match row.state {
         RequestState::Refused(reason) if reason == Reason::Expired.as_str() => Reason::Expired.into(),
         RequestState::Received | RequestState::Refused(_) | RequestState::Completed(_) => Reason::NotWaiting.into(),
@@ -278,50 +282,50 @@ pub fn find_pending(node: &Node, tenant: &Tenant, request: RequestId) -> Result<
 ///
 /// # Errors
 /// A [`Refusal`] that says why the approval or rejection is invalid.
-pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Result<PendingApprovalRow, Refusal> {
+pub async fn submit(ctx: &Arc<Pipeline>, tenant: &Tenant, envelope: Envelope) -> Result<PendingApprovalRow, Refusal> {
     let malformed = |_| Refusal::new(Reason::Malformed).with("field", "approval");
     let (claimed_tenant, request) = Approval::claimed_request(&envelope).map_err(malformed)?;
     tracing::Span::current().record("request", request.to_string());
     if claimed_tenant != *tenant {
         return Err(Reason::Acl.into());
     }
-    let row = find_pending(node, tenant, request)?;
+    let row = find_pending(ctx, tenant, request)?;
     let name = (tenant.clone(), request);
-    match accept_approval(node, &row, &envelope).await {
+    match accept_approval(ctx, &row, &envelope).await {
         Ok(true) => {
-            node.approvals.mark_changed(&name);
-            gossip::announce_to_all(node, &name).await;
+            ctx.approvals.mark_changed(&name);
+            gossip::announce_to_all(ctx, &name).await;
         }
         Ok(false) => {}
-        Err(refusal) => return Err(log_refused(node, request, refusal).await),
+        Err(refusal) => return Err(log_refused(ctx, request, refusal).await),
     }
     Ok(row)
 }
 
 /// Verifies and stores a signed approval or rejection, unless this node already has it. Returns whether it is new.
-async fn accept_approval(node: &Arc<Node>, row: &PendingApprovalRow, envelope: &Envelope) -> Result<bool, Refusal> {
+async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope: &Envelope) -> Result<bool, Refusal> {
     let is_duplicate = |stored: &[ApprovalRow]| stored.iter().filter_map(envelope_of).any(|e| e == *envelope);
     // Check for a duplicate before decoding too. Every peer announces every approval, and the request may be large.
-    if is_duplicate(&stored_approvals(node, &row.tenant, row.request)?) {
+    if is_duplicate(&stored_approvals(ctx, &row.tenant, row.request)?) {
         return Ok(false);
     }
     let accept = async {
-        let decoded = decode_row(node, row).await?;
-        let _learning = node.approvals.write_lock().await;
-        let stored = stored_approvals(node, &row.tenant, row.request)?;
+        let decoded = decode_row(ctx, row).await?;
+        let _lock = ctx.approvals.write_lock().await;
+        let stored = stored_approvals(ctx, &row.tenant, row.request)?;
         if is_duplicate(&stored) {
             return Ok(false);
         }
-        let approval = decoded.policy_query().check(&node.bundle(), envelope, &stored, now())?;
-        commit(node, verdict_batch(&approval, envelope, &node.boot, now())).await?;
+        let approval = decoded.policy_query().check(&ctx.bundle(), envelope, &stored, now())?;
+        commit(ctx, verdict_batch(&approval, envelope, &ctx.boot, now())).await?;
         tracing::info!(person = %approval.approver, verdict = ?approval.verdict, "an approver's decision was recorded");
         Ok(true)
     };
-    request::offload_for_row(node, row, accept).await
+    request::offload_for_row(ctx, row, accept).await
 }
 
 /// Logs why an approval or rejection was not accepted.
-async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> Refusal {
+async fn log_refused(ctx: &Arc<Pipeline>, request: RequestId, refusal: Refusal) -> Refusal {
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval was refused");
     let body = EventBody::SessionFailed {
         request_id: Some(request),
@@ -329,7 +333,7 @@ async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> 
         culprit: None,
         missing: Vec::new(),
     };
-    match commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(body)] }).await {
+    match commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![ctx.log_entry(body)] }).await {
         Ok(_) => refusal,
         Err(storage) => storage,
     }
@@ -340,12 +344,16 @@ async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> 
 ///
 /// # Errors
 /// `REJECTED`; `STORAGE`.
-pub async fn store_approvals(node: &Arc<Node>, opened: &VerifiedIntent, approvals: &[Envelope]) -> Result<(), Refusal> {
+pub async fn store_approvals(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    approvals: &[Envelope],
+) -> Result<(), Refusal> {
     if approvals.is_empty() {
         return Ok(());
     }
     let intent = opened.intent();
-    let rows = stored_approvals(node, &intent.tenant, intent.request_id)?;
-    let batch = new_approvals_batch(approvals, &rows, &node.boot, now())?;
-    if batch.writes.is_empty() { Ok(()) } else { commit(node, batch).await }
+    let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
+    let batch = new_approvals_batch(approvals, &rows, &ctx.boot, now())?;
+    if batch.writes.is_empty() { Ok(()) } else { commit(ctx, batch).await }
 }

@@ -5,9 +5,11 @@
 pub mod home;
 pub mod usage;
 
-use crate::node::sessions::Inbound;
-use crate::node::{Node, fresh_rng, now};
-use crate::wire;
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
+use crate::randomness::fresh_rng;
+use crate::state::inbox::Inbound;
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
@@ -35,22 +37,22 @@ pub fn charges(bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Re
 }
 
 /// Returns the writes that store the names of a request's limit buckets, except names already stored since startup.
-pub fn bucket_name_writes(node: &Node, permit: &Permit) -> Vec<Write> {
-    if permit.charges().iter().all(|charge| node.named_buckets.contains(&charge.bucket)) {
+pub fn bucket_name_writes(ctx: &Pipeline, permit: &Permit) -> Vec<Write> {
+    if permit.charges().iter().all(|charge| ctx.named_buckets.contains(&charge.bucket)) {
         return Vec::new();
     }
     let subject = permit.subject();
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
     let request = DecisionRequest::of(intent, action);
-    let mut named = tally_policy::buckets(&node.bundle(), &request);
-    named.retain(|named| node.named_buckets.insert(named.bucket));
+    let mut named = tally_policy::buckets(&ctx.bundle(), &request);
+    named.retain(|named| ctx.named_buckets.insert(named.bucket));
     named.into_iter().map(Write::NameBucket).collect()
 }
 
 /// As [`bucket_name_writes`], for work that a home node (this node or another) does alone.
-pub fn home_bucket_name_writes(node: &Node, work: &HomeWork) -> Vec<Write> {
-    let new = work.buckets().iter().filter(|named| node.named_buckets.insert(named.bucket));
+pub fn home_bucket_name_writes(ctx: &Pipeline, work: &HomeWork) -> Vec<Write> {
+    let new = work.buckets().iter().filter(|named| ctx.named_buckets.insert(named.bucket));
     new.cloned().map(Write::NameBucket).collect()
 }
 
@@ -60,11 +62,11 @@ pub fn home_bucket_name_writes(node: &Node, work: &HomeWork) -> Vec<Write> {
 /// # Errors
 /// [`BudgetExhausted`]; `STORAGE`.
 pub fn find_budget(
-    node: &Node,
+    ctx: &Pipeline,
     holder: &Claimant,
     search: &BudgetSearch,
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    buckets::find_budget(node, holder, search, now(), &mut fresh_rng())
+    buckets::find_budget(ctx, holder, search, now(), &mut fresh_rng())
 }
 
 /// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
@@ -74,12 +76,12 @@ pub fn find_budget(
 /// # Errors
 /// `STORAGE`.
 pub fn refuse_exhausted(
-    node: &Node,
+    ctx: &Pipeline,
     holder: &Claimant,
     charges: &[Charge],
     full: BudgetExhausted,
 ) -> Result<Refusal, Refusal> {
-    buckets::exhausted_refusal(node, holder, charges, full, now())
+    buckets::exhausted_refusal(ctx, holder, charges, full, now())
 }
 
 /// As [`buckets::in_the_way`], for any claimant.
@@ -87,19 +89,19 @@ pub fn refuse_exhausted(
 /// # Errors
 /// As [`buckets::in_the_way`].
 pub fn conflicts_of(
-    node: &Node,
+    ctx: &Pipeline,
     holder: &Claimant,
     reservations: &Reservations,
 ) -> Result<Vec<BucketConflict>, Refusal> {
-    buckets::find_conflicts(node, holder, Some(reservations))
+    buckets::find_conflicts(ctx, holder, Some(reservations))
 }
 
 /// Builds the vote request for a node outside the signer set S.
-pub fn vote_request(node: &Node, envelope: &Envelope, approvals: &[Envelope], vote: Vec<u8>) -> v1::VoteRequest {
+pub fn vote_request(ctx: &Pipeline, envelope: &Envelope, approvals: &[Envelope], vote: Vec<u8>) -> v1::VoteRequest {
     v1::VoteRequest {
         intent: Some(wire::envelope_out(envelope)),
         vote,
-        bundle_digest: node.bundle().digest().0.to_vec(),
+        bundle_digest: ctx.bundle().digest().0.to_vec(),
         approvals: approvals.iter().map(wire::envelope_out).collect(),
         told: None,
     }
@@ -107,17 +109,17 @@ pub fn vote_request(node: &Node, envelope: &Envelope, approvals: &[Envelope], vo
 
 /// Asks voters, each in a task of its own; their answers arrive in `inbox`.
 pub fn request_votes(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     inbox: &mpsc::Sender<Inbound>,
     voters: Vec<NodeName>,
     request: &v1::VoteRequest,
 ) {
     for voter in voters {
-        let (node, inbox, request) = (node.clone(), inbox.clone(), request.clone());
+        let (ctx, inbox, request) = (ctx.clone(), inbox.clone(), request.clone());
         tokio::spawn(async move {
-            let mut response = node.peers.call(&voter, |mut p| async move { p.vote(request).await }).await;
+            let mut response = ctx.peers.call(&voter, |mut p| async move { p.vote(request).await }).await;
             if let Ok(response) = &mut response {
-                node.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_in));
+                ctx.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_in));
             }
             // The session may have ended meanwhile, and then needs no answer.
             let _ = inbox.send(to_inbound(voter, response)).await;
@@ -158,7 +160,7 @@ pub fn conflicts_in(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
     found.iter().filter_map(one).collect()
 }
 
-impl LimitBuckets for Node {
+impl LimitBuckets for Pipeline {
     fn with_ledger<T>(&self, bucket: BucketId, inspect: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal> {
         Ok(self.buckets.with_bucket(&*self.store, bucket, inspect)?)
     }

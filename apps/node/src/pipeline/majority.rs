@@ -1,7 +1,7 @@
 //! Collects signed messages for operations that need a majority of nodes.
 
-use crate::node::Node;
-use crate::wire;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
 use futures_util::future::join_all;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
@@ -33,12 +33,12 @@ impl From<NoMajority> for Refusal {
 /// # Errors
 /// [`NoMajority`].
 pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refusal>>>(
-    node: &Node,
+    ctx: &Pipeline,
     own: SignedMessage,
     request_vote: impl Fn(NodeName) -> Asking,
     signer: impl Fn(&SignedMessage, &Roster) -> Option<NodeName>,
 ) -> Result<Vec<SignedMessage>, NoMajority> {
-    let (bundle, peers) = (node.bundle(), node.peers.by_reachability());
+    let (bundle, peers) = (ctx.bundle(), ctx.peers.by_reachability());
     let responses = join_all(peers.clone().into_iter().map(request_vote)).await;
     let (mut statements, mut refusals) = (vec![own], Vec::new());
     for (peer, response) in peers.into_iter().zip(responses) {

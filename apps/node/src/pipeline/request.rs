@@ -14,9 +14,9 @@ pub use offload::{offload, offload_for_row, offload_if};
 pub use payload::full_result;
 pub use results::store_result;
 
-use crate::node::Node;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use tally_audit::event::Origin;
@@ -32,14 +32,14 @@ use tally_signer::recovery;
 /// # Errors
 /// A [`Refusal`].
 pub async fn verify_forwarded(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     envelope: Option<v1::Envelope>,
     origin: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
     let envelope: Envelope = wire::envelope_in(envelope)?;
-    match content::verify_with_content(node, envelope.clone(), origin).await {
+    match content::verify_with_content(ctx, envelope.clone(), origin).await {
         Ok(opened) => Ok(opened),
-        Err(refusal) => Err(decisions::refuse_unverified(node, &envelope, origin.clone(), refusal).await),
+        Err(refusal) => Err(decisions::refuse_unverified(ctx, &envelope, origin.clone(), refusal).await),
     }
 }
 
@@ -47,16 +47,16 @@ pub async fn verify_forwarded(
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent.
-pub fn stored_result(node: &Node, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+pub fn stored_result(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
     let intent = opened.intent();
-    recovery::stored_result(node.store.request(&intent.tenant, &intent.request_id)?, opened)
+    recovery::stored_result(ctx.store.request(&intent.tenant, &intent.request_id)?, opened)
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a
 /// restart.
-pub async fn fetch_key_record(node: &Arc<Node>, name: &KeyName) {
-    for peer in node.peers.by_reachability() {
-        if get_or_fetch_key(node, &peer, name).await.is_some() {
+pub async fn fetch_key_record(ctx: &Arc<Pipeline>, name: &KeyName) {
+    for peer in ctx.peers.by_reachability() {
+        if get_or_fetch_key(ctx, &peer, name).await.is_some() {
             return;
         }
     }
@@ -64,12 +64,12 @@ pub async fn fetch_key_record(node: &Arc<Node>, name: &KeyName) {
 
 /// Asks the reachable peers for a threshold key with this name, if this node knows none. Only share holders store such
 /// a key, so other nodes would consider its name free.
-pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
-    if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
-        let mut peers = node.peers.by_reachability();
-        peers.retain(|peer| node.peers.status(peer).reachable);
+pub async fn look_up_key(ctx: &Arc<Pipeline>, name: &KeyName) {
+    if ctx.hsm_keys.get(name).is_none() && matches!(ctx.store.key(name), Ok(None)) {
+        let mut peers = ctx.peers.by_reachability();
+        peers.retain(|peer| ctx.peers.status(peer).reachable);
         join_all(
-            peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, get_or_fetch_key(node, peer, name))),
+            peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, get_or_fetch_key(ctx, peer, name))),
         )
         .await;
     }
@@ -78,21 +78,21 @@ pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
 /// The record and state of a key. A witness holds no shares and no records of its own: it asks the leader for the key's
 /// certificate, and checks it.
 pub async fn get_or_fetch_key(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     leader: &NodeName,
     name: &KeyName,
 ) -> Option<(Arc<KeyRecord>, KeyState)> {
-    if let Some(held) = node.keys.get(name) {
+    if let Some(held) = ctx.keys.get(name) {
         return Some((held.record, held.state));
     }
     let request = v1::FetchKeyRequest { name: name.to_string() };
-    let response = node.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
+    let response = ctx.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
     let certificate = wire::key_certificate_in(response.certificate);
     let opened =
-        node.vouchers.verify(node.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
+        ctx.vouchers.verify(ctx.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
     let record = opened.ok()??;
     (record.name == *name).then(|| {
-        let held = node.keys.put_if_absent(record);
+        let held = ctx.keys.put_if_absent(record);
         (held.record, held.state)
     })
 }

@@ -1,11 +1,11 @@
 //! Records the outcome of a request's work.
 
 use super::Request;
-use crate::approval;
-use crate::disk::commit;
-use crate::node::inflight::Guard;
-use crate::node::now;
-use crate::request::decisions;
+use crate::clock::now;
+use crate::pipeline::approval;
+use crate::pipeline::request::decisions;
+use crate::pipeline::state::inflight::Guard;
+use crate::state::disk::commit;
 use std::sync::Arc;
 use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
@@ -35,7 +35,7 @@ impl RunningRequest {
     /// # Errors
     /// As [`commit`].
     pub async fn record(&self, batch: WriteBatch) -> Result<(), Refusal> {
-        commit(&self.request.node, self.with_permit(batch)).await
+        commit(&self.request.ctx, self.with_permit(batch)).await
     }
 
     /// As [`Self::record`], and completes the request with `result` in the same write batch.
@@ -49,10 +49,10 @@ impl RunningRequest {
 
     /// Prepends the request and its permit to a write batch, unless they are already logged.
     pub fn with_permit(&self, mut batch: WriteBatch) -> WriteBatch {
-        let Request { node, opened, origin } = &self.request;
+        let Request { ctx, opened, origin } = &self.request;
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
             batch.writes.insert(0, decisions::reserve_id(opened));
-            batch.log_entries.splice(0..0, decisions::permit_entries(node, opened, origin.clone(), rule, summary));
+            batch.log_entries.splice(0..0, decisions::permit_entries(ctx, opened, origin.clone(), rule, summary));
         }
         batch
     }
@@ -60,15 +60,15 @@ impl RunningRequest {
     /// Announces a durable result if the request needed approvals, because the other nodes still list it as pending.
     pub fn announce_if_approved(&self, result: &[u8]) {
         if self.was_approved {
-            approval::broadcast_result(&self.request.node, Audience::All, &self.request.opened, result);
+            approval::broadcast_result(&self.request.ctx, Audience::All, &self.request.opened, result);
         }
     }
 
     pub(super) async fn log_refusal(&self, refusal: Refusal) -> Refusal {
-        let Request { node, opened, origin } = &self.request;
+        let Request { ctx, opened, origin } = &self.request;
         match refusal.reason {
-            Reason::RequestIdConflict => decisions::log_conflict(node, opened, origin.clone(), refusal).await,
-            _ => decisions::log_refusal(node, opened, origin.clone(), refusal).await,
+            Reason::RequestIdConflict => decisions::log_conflict(ctx, opened, origin.clone(), refusal).await,
+            _ => decisions::log_refusal(ctx, opened, origin.clone(), refusal).await,
         }
     }
 }

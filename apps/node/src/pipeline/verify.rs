@@ -1,8 +1,8 @@
 //! Verifies an incoming request, which comes directly from a client or is forwarded by a leader.
 
-use crate::node::Node;
-use crate::node::inflight::Guard;
-use crate::request::{self, decisions};
+use crate::pipeline::request::{self, decisions};
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::inflight::Guard;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
@@ -13,8 +13,8 @@ use tally_signer::admit::VerifiedIntent;
 /// A client's call, with a signed message that is not yet verified.
 #[derive(Clone)]
 pub struct Call {
-    /// The node that is called.
-    pub node: Arc<Node>,
+    /// The pipeline of the node that is called.
+    pub ctx: Arc<Pipeline>,
     /// The client that TLS has identified.
     pub client: ClientId,
     /// The signed message.
@@ -39,15 +39,15 @@ impl Call {
     /// # Errors
     /// As [`decisions::verify_intent`].
     pub async fn verify_any(self) -> Result<Request, Refusal> {
-        let (opened, origin) = decisions::verify_intent(&self.node, self.client, self.envelope).await?;
-        Ok(Request { node: self.node, opened, origin })
+        let (opened, origin) = decisions::verify_intent(&self.ctx, self.client, self.envelope).await?;
+        Ok(Request { ctx: self.ctx, opened, origin })
     }
 }
 
 /// A request whose signature this node has checked.
 pub struct Request {
-    /// This node.
-    pub node: Arc<Node>,
+    /// This node's pipeline.
+    pub ctx: Arc<Pipeline>,
     /// The intent.
     pub opened: VerifiedIntent,
     /// Its sender, for the log.
@@ -61,23 +61,23 @@ impl Request {
     /// As [`request::verify`]; `CONTENTION` when another task has the request: two leaders must not wait for each
     /// other.
     pub async fn from_leader(
-        node: &Arc<Node>,
+        ctx: &Arc<Pipeline>,
         leader: NodeName,
         intent: Option<v1::Envelope>,
     ) -> Result<(Self, Guard), Refusal> {
         let origin = Origin::Peer(leader);
-        let opened = request::verify_forwarded(node, intent, &origin).await?;
+        let opened = request::verify_forwarded(ctx, intent, &origin).await?;
         let intent = opened.intent();
         tracing::Span::current().record("request", intent.request_id.to_string());
-        let guard = node.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
-        Ok((Self { node: node.clone(), opened, origin }, guard))
+        let guard = ctx.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
+        Ok((Self { ctx: ctx.clone(), opened, origin }, guard))
     }
 
     /// Returns the outcome, and logs it first if it is an error.
     pub(super) async fn or_log<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
         match outcome {
             Ok(value) => Ok(value),
-            Err(refusal) => Err(decisions::log_refusal(&self.node, &self.opened, self.origin.clone(), refusal).await),
+            Err(refusal) => Err(decisions::log_refusal(&self.ctx, &self.opened, self.origin.clone(), refusal).await),
         }
     }
 }

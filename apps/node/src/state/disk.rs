@@ -3,9 +3,9 @@
 
 pub mod failpoint;
 
-use crate::node::Node;
-use crate::node::buckets::BatchReservations;
-use crate::node::replicas::{ForwardToOwner, Replication};
+use crate::state::Core;
+use crate::state::buckets::BatchReservations;
+use crate::state::replicas::{ForwardToOwner, Replication};
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
@@ -48,16 +48,16 @@ impl From<CommitError> for Refusal {
 ///
 /// # Errors
 /// An error for the caller. The details for the operator are in this node's own log.
-pub async fn commit(node: &Node, batch: WriteBatch) -> Result<(), Refusal> {
-    Ok(write(node, batch).await?)
+pub async fn commit(ctx: &Core, batch: WriteBatch) -> Result<(), Refusal> {
+    Ok(write(ctx, batch).await?)
 }
 
 /// Like [`commit`], with the precise error, for a caller that can resolve a conflict.
 ///
 /// # Errors
 /// [`CommitError`].
-pub async fn write(node: &Node, mut batch: WriteBatch) -> Result<(), CommitError> {
-    if let Replication::Follower { owner, revision } = &node.replication {
+pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError> {
+    if let Replication::Follower { owner, revision } = &ctx.replication {
         return if owner.commit(&batch, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
     }
     let failpoint = Failpoint::of(&batch);
@@ -67,23 +67,23 @@ pub async fn write(node: &Node, mut batch: WriteBatch) -> Result<(), CommitError
     // Stops sessions that were already open when this node found that it was restored from an older copy.
     let is_binding =
         |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
-    if batch.writes.iter().any(is_binding) && node.check_not_fenced().is_err() {
+    if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
     let bucket_changes = BatchReservations::of(&batch);
     let last = batch.log_entries.last().map(|entry| leaf_hash(entry));
     let others = (batch.log_entries.len() as u64).saturating_sub(1);
     let begin = Instant::now();
-    let (queued, saved_peers) = node.fences.with_unsaved(|writes| {
+    let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
         batch.writes.extend(writes);
-        node.store.commit(batch)
+        ctx.store.commit(batch)
     });
-    let committed = queued.await.inspect_err(|_| node.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
+    let committed = queued.await.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
     if let Some(hash) = last {
-        node.last_written.record(LastLogEntry { index: committed.first_entry + others, hash });
+        ctx.last_written.record(LastLogEntry { index: committed.first_entry + others, hash });
     }
-    node.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
-    node.buckets.apply(bucket_changes);
+    ctx.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
+    ctx.buckets.apply(bucket_changes);
     failpoint.pause(Moment::After).await;
     failpoint.crash_if_set(Moment::After);
     Ok(())

@@ -1,7 +1,7 @@
 //! This node's threshold keys: their records and its shares. A share is decrypted once and cached until it is replaced
 //! or its key is retired.
 
-use crate::wire::reply;
+use crate::net::wire::reply;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The position of the last audit log entry, which accompanies votes, partial signatures and results.
 
-use crate::wire;
+use crate::net::wire;
 use parking_lot::Mutex;
 use tally_domain::restored::LastLogEntry;
 use tally_proto::v1;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::end::{RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::ports::store::Store;
-use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, KeyName, Reason, Refusal};
 
 /// The latest certified retirement or destruction of a key.
 #[derive(Clone)]
@@ -24,12 +24,6 @@ pub struct RetiredKey {
 #[derive(Default)]
 pub struct KeyRetirements {
     retired: RwLock<BTreeMap<KeyName, Arc<RetiredKey>>>,
-    /// Each peer's digest when its certificates were last fetched. It never equals this node's if one was skipped.
-    fetched: RwLock<BTreeMap<NodeName, Digest>>,
-    /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
-    pub write_lock: tokio::sync::Mutex<()>,
-    /// Held while a secret is erased. It is a separate lock, so that a slow HSM does not delay retirements.
-    pub erase_lock: tokio::sync::Mutex<()>,
 }
 
 impl KeyRetirements {
@@ -69,16 +63,6 @@ impl KeyRetirements {
     /// Whether a key with this name but a record other than `record` was retired or destroyed.
     pub fn is_other_key(&self, key: &KeyName, record: Digest) -> bool {
         self.get(key).is_some_and(|retired| retired.vote.record != record)
-    }
-
-    /// Whether a peer with this digest may have certificates that this node has not seen.
-    pub fn needs_fetch(&self, peer: &NodeName, digest: Digest) -> bool {
-        digest != self.digest() && self.fetched.read().get(peer) != Some(&digest)
-    }
-
-    /// Notes that this node has seen all certificates behind a peer's digest.
-    pub fn mark_fetched(&self, peer: &NodeName, digest: Digest) {
-        self.fetched.write().insert(peer.clone(), digest);
     }
 
     /// Returns all retired and destroyed keys, ordered by name.

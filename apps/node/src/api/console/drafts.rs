@@ -5,9 +5,10 @@ use super::response::{ApiError, ApiResult, Bytes, run_blocking, to_base64};
 use super::rules::{FileTexts, texts};
 use super::sessions::ConsoleUser;
 use super::webauthn::PasskeyResponse;
-use crate::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
-use crate::log::replay::replay_with;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
+use crate::features::log::replay::replay_with;
+use crate::node::Node;
 use prost::Message as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -91,7 +92,7 @@ pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
         json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": by })
     };
     // The final signature may have been added at another node, so skip drafts that are already proposed.
-    let proposed = bundle::all(node).unwrap_or_default();
+    let proposed = bundle::all(&node.bundles).unwrap_or_default();
     let is_draft = |signed: &&SignedBundle| proposed.iter().all(|known| known.row.bundle.digest != signed.digest());
     stored_drafts(node, active).iter().filter(is_draft).map(to_json).collect()
 }
@@ -125,9 +126,11 @@ pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiRe
                 .find(|one| one.digest().to_string() == digest)
                 .ok_or(Reason::BundleNotFound)?,
             Source::Files(before, edit) => {
-                let version =
-                    bundle::all(&node)?.iter().map(|known| known.row.bundle.version).fold(active.version(), u64::max)
-                        + 1;
+                let version = bundle::all(&node.bundles)?
+                    .iter()
+                    .map(|known| known.row.bundle.version)
+                    .fold(active.version(), u64::max)
+                    + 1;
                 let files: Files =
                     before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
                 let files =
@@ -152,7 +155,8 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
         |c| json!({ "looser": c.direction == Direction::Permissive, "file": c.file, "item": c.item, "words": c.description }),
     );
     // A test case sets its own time. So it runs on the bare files, which never expire, as in `tally policy test`.
-    let before = SignedBundle::from_bytes(&bundle::bytes(node, &active.digest())?).map_err(|_| Reason::Tampered)?;
+    let before =
+        SignedBundle::from_bytes(&bundle::bytes(&node.bundles, &active.digest())?).map_err(|_| Reason::Tampered)?;
     let before = before.files().map_err(ApiError::range)?;
     let (before, after) =
         (Bundle::load(&before).map_err(ApiError::range)?, Bundle::load(&files).map_err(ApiError::range)?);
@@ -163,7 +167,13 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
         .filter(|(was, is)| was.actual != is.actual || is.mismatch.is_some());
     let changed = changed
         .map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
-    let too_old = editions::check(node, active, &draft, &bundle::consents::declared_gone(node, active.roster())).err();
+    let too_old = editions::check(
+        &node.bundles,
+        active,
+        &draft,
+        &bundle::consents::declared_gone(&node.bundles, active.roster()),
+    )
+    .err();
     let checked = json!({
         "file": to_base64(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
         "not_before": header.validity.map(|valid| valid.not_before.0), "not_after": header.validity.map(|valid| valid.not_after.0),
@@ -181,8 +191,8 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
     user.check_access(Screen::Rules)?;
     let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
     run_blocking(move || {
-        let (_only, draft, mut visible) = (guard, bundle::simulate::load_draft(&node, &file.0)?, Vec::new());
-        let counts = replay_with(&node, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
+        let (_only, draft, mut visible) = (guard, bundle::simulate::load_draft(&node.bundles, &file.0)?, Vec::new());
+        let counts = replay_with(&node.log, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
             let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
             let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();
             if visible.len() < CHANGES_SHOWN && row.is_some_and(|row| user.access.views(&row.reserved_id.tenant, &row.reserved_id.key)) {
@@ -230,7 +240,7 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
     })
     .await?;
     if is_enough && let Value::Object(members) = &mut response {
-        let proposed = propose::propose(node, &signed.to_bytes()).await?;
+        let proposed = propose::propose(&node.bundles, &signed.to_bytes()).await?;
         members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
         if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
             tracing::warn!(%error, "cannot remove a draft that has been proposed");

@@ -2,7 +2,7 @@
 
 macro_rules! page {
     ($($path:literal),+) => {
-        [$((concat!("/", $path), include_str!(concat!("../../../console/page/", $path)))),+]
+        [$((concat!("/", $path), include_str!(concat!("../../../../console/page/", $path)))),+]
     };
 }
 

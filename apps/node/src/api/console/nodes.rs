@@ -4,10 +4,11 @@ use super::response::ApiResult;
 use super::rules::proposals;
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
+use crate::api::grpc;
+use crate::features::{backup, bundle, freeze};
 use crate::node::Node;
 use crate::pipeline::Call;
-use crate::request::tenants::owner;
-use crate::{api, backup, bundle, freeze};
+use crate::pipeline::request::tenants::owner;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tally_domain::intent::PAYLOAD_TYPE;
@@ -25,7 +26,7 @@ const DRILL_MS: u64 = 365 * DAY_MS;
 
 pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Nodes)?;
-    let (status, backups) = (api::full_status(node).await?, backup::status::report(node, |_| true));
+    let (status, backups) = (grpc::full_status(node).await?, backup::status::report(&node.backup, |_| true));
     let operates = |tenant: &Tenant| {
         user.access
             .clients
@@ -103,12 +104,20 @@ fn state(peer: &v1::Peer, own: &v1::GetStatusResponse) -> &'static str {
 pub async fn stop(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
     let envelope = signed.envelope(user, PAYLOAD_TYPE)?;
     let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
-    let call = Call { node: node.clone(), client, envelope };
+    let call = Call { ctx: node.pipeline.clone(), client, envelope };
     let acks = match action {
         Action::VetoPolicy => {
-            bundle::gossip::retry_on_new_bundle(node, || bundle::veto::veto(call.clone())).await?.told
+            bundle::gossip::retry_on_new_bundle(&node.bundles, || {
+                bundle::veto::veto(node.bundles.clone(), call.clone())
+            })
+            .await?
+            .told
         }
-        _ => bundle::gossip::retry_on_new_bundle(node, || freeze::freeze(call.clone())).await?.told,
+        _ => {
+            bundle::gossip::retry_on_new_bundle(&node.bundles, || freeze::freeze(node.freeze.clone(), call.clone()))
+                .await?
+                .told
+        }
     };
     Ok(json!({ "not_told": acks.map(|acks| acks.waiting).unwrap_or_default() }))
 }

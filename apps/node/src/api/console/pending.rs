@@ -4,11 +4,11 @@ use super::drafts;
 use super::response::{ApiError, ApiResult};
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
-use crate::activity;
-use crate::approval;
-use crate::bundle::simulate::{self, simulate};
+use crate::features::activity;
+use crate::features::bundle::simulate::{self, simulate};
+use crate::features::sign::approved;
 use crate::node::Node;
-use crate::sign::approved;
+use crate::pipeline::approval;
 use prost::Message as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     }
     let (names, bundle): (Vec<_>, _) =
         (all.iter().map(|(row, _)| (row.tenant.clone(), row.request)).collect(), user.bundle.clone());
-    let advice = activity::query(node, move |index, _| {
+    let advice = activity::query(&node.activity, move |index, _| {
         let of = |(tenant, id): &(Tenant, _)| {
             index.find(&Scope::All, tenant, *id, 0)?.map(|entry| index.warnings(&entry, &bundle)).transpose()
         };
@@ -78,7 +78,7 @@ pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }
     let may_decide = pending.as_ref().is_some_and(|(_, pending)| is_approver(pending, user));
     let (scope, bundle) =
         (if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) }, user.bundle.clone());
-    let lookup = activity::query(node, move |index, _| {
+    let lookup = activity::query(&node.activity, move |index, _| {
         let entry = index.find(&scope, &tenant, id, PAYMENTS_SHOWN)?;
         entry
             .map(|entry| {
@@ -113,7 +113,7 @@ fn pending_json(
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
     let evaluation = intent
         .as_ref()
-        .and_then(|intent| simulate(node, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
+        .and_then(|intent| simulate(&node.bundles, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
     let charge = |c: &v1::LimitCharge| json!({ "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals });
     let quorums = |all: &[v1::GroupQuorum]| {
         all.iter().map(|q| json!({ "group": q.group, "persons": q.persons })).collect::<Vec<_>>()
@@ -151,7 +151,7 @@ pub async fn submit_decisions(node: &Arc<Node>, user: &ConsoleUser, signed: Sign
         let (tenant, _) = Approval::claimed_request(&envelope).map_err(|_| Refusal::malformed("approval"))?;
         errors.push(match approval::submit(node, &tenant, envelope).await {
             Ok(row) => {
-                approved::lead_if_approved(node, &row).await;
+                approved::lead_if_approved(&node.sign, &row).await;
                 Value::Null
             }
             Err(refusal) => ApiError::from(refusal).to_http().1,

@@ -3,7 +3,7 @@
 use super::drafts;
 use super::response::{ApiError, ApiResult, to_base64};
 use super::sessions::ConsoleUser;
-use crate::bundle;
+use crate::features::bundle;
 use crate::node::Node;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
     let bundle = &user.bundle;
     let validity = bundle.header().validity;
     // A development bundle loaded from a directory cannot have a successor.
-    let bytes = validity.map(|_| bundle::bytes(node, &bundle.digest())).transpose()?;
+    let bytes = validity.map(|_| bundle::bytes(&node.bundles, &bundle.digest())).transpose()?;
     let signed = bytes.map(|bytes| SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)).transpose()?;
     Ok(json!({
         "version": bundle.version(), "digest": bundle.digest().to_string(), "until": validity.map(|valid| valid.not_after.0),
@@ -42,14 +42,14 @@ pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
 /// The bundles that can still be vetoed.
 pub fn proposals(node: &Node) -> Result<Vec<Value>, ApiError> {
     let to_json = |known: &bundle::KnownBundle| {
-        let proposal = bundle::encode::proposal_out(node, known);
+        let proposal = bundle::encode::proposal_out(&node.bundles, known);
         let changes = proposal
             .changes
             .iter()
             .map(|c| json!({ "looser": c.direction == "looser", "file": c.file, "item": c.item, "words": c.words }));
         json!({ "version": proposal.version, "digest": hex::encode(&proposal.digest), "due": proposal.due_ms, "changes": changes.collect::<Vec<_>>() })
     };
-    Ok(bundle::all(node)?.iter().filter(|known| known.state.is_open()).map(to_json).collect())
+    Ok(bundle::all(&node.bundles)?.iter().filter(|known| known.state.is_open()).map(to_json).collect())
 }
 
 fn readable_summary(bundle: &Bundle) -> Value {

@@ -2,7 +2,7 @@
 
 use super::response::ApiResult;
 use super::sessions::ConsoleUser;
-use crate::activity::{self, Indexed};
+use crate::features::activity::{self, Indexed};
 use crate::node::Node;
 use serde::Deserialize;
 use serde_json::json;
@@ -36,7 +36,7 @@ pub async fn search(
     user: ConsoleUser,
     SearchParams { filter, after, .. }: SearchParams,
 ) -> ApiResult {
-    let search = activity::query(node, move |index, _| {
+    let search = activity::query(&node.activity, move |index, _| {
         index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE, PAYMENTS_LISTED)
     });
     let Indexed { found, behind } = search.await?;
@@ -50,7 +50,7 @@ pub async fn csv(
     user: ConsoleUser,
     SearchParams { filter, after, language }: SearchParams,
 ) -> ApiResult {
-    let part = activity::query(node, move |index, behind| {
+    let part = activity::query(&node.activity, move |index, behind| {
         (behind == 0).then(|| index.csv(&Scope::ConsoleUser(user.access), &filter, &after, language)).transpose()
     });
     let Indexed { found, behind } = part.await?;
@@ -64,6 +64,7 @@ pub async fn report(
     ReportParams { since, until, language }: ReportParams,
 ) -> ApiResult {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
-    let Indexed { found, behind } = activity::report(node, Scope::ConsoleUser(user.access), period, language).await?;
+    let Indexed { found, behind } =
+        activity::report(&node.activity, Scope::ConsoleUser(user.access), period, language).await?;
     Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))
 }

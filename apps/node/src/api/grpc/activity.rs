@@ -3,10 +3,11 @@
 use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{check_same_tenant, client, refused, requests};
-use crate::activity::{self, Indexed};
-use crate::node::{Node, now};
-use crate::request::auditors::is_auditor;
-use crate::wire::reply::status;
+use crate::clock::now;
+use crate::features::activity::{self, Indexed};
+use crate::net::wire::reply::status;
+use crate::node::Node;
+use crate::pipeline::request::auditors::is_auditor;
 use std::sync::Arc;
 use tally_activity::{Entry, Filter, Language, Payment, Period, Scope};
 use tally_domain::roster::RosterClient;
@@ -56,7 +57,7 @@ impl ActivityApi {
         let (client, params) = (client(&self.0, &request)?, request.into_inner());
         let (scope, filter, language) =
             (scope(&client, &params.tenant)?, filter_in(params.filter), language(&params.language)?);
-        let part = activity::query(&self.0, move |index, behind| {
+        let part = activity::query(&self.0.activity, move |index, behind| {
             (behind == 0).then(|| index.csv(&scope, &filter, &params.page_token, language)).transpose()
         });
         let Indexed { found, behind } = part.await.map_err(|r| status(&r))?;
@@ -71,7 +72,8 @@ impl ActivityApi {
         let (client, params) = (client(&self.0, &request)?, request.into_inner());
         let until = Some(UnixMillis(params.until_ms)).filter(|until| until.0 > 0).unwrap_or_else(now);
         let period = Period { since: UnixMillis(params.since_ms), until };
-        let report = activity::report(&self.0, scope(&client, &params.tenant)?, period, language(&params.language)?);
+        let report =
+            activity::report(&self.0.activity, scope(&client, &params.tenant)?, period, language(&params.language)?);
         let Indexed { found, behind } = report.await.map_err(|r| status(&r))?;
         let table = |table: tally_activity::Table| v1::ReportTable {
             id: table.id.into(),
@@ -105,7 +107,7 @@ async fn list_page(
         requests::page(node, &client.id, &client.tenant, page)?;
     let (ids, tenant): (Vec<_>, _) =
         (requests.iter().map(|one| RequestId::from_slice(&one.request_id)).collect(), client.tenant.clone());
-    let entries = activity::query(node, move |index, _| {
+    let entries = activity::query(&node.activity, move |index, _| {
         let find = |id: Option<_>| id.map_or(Ok(None), |id| index.find(&Scope::All, &tenant, id, PAYMENTS_LISTED));
         ids.into_iter().map(find).collect::<Result<Vec<_>, _>>()
     });
@@ -125,8 +127,9 @@ async fn found(
     page: v1::ListRequestsRequest,
 ) -> Result<v1::SearchRequestsResponse, Refusal> {
     let (scope, size) = (Scope::Tenant(client.tenant.clone()), requests::page_size(&page));
-    let search =
-        activity::query(node, move |index, _| index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED));
+    let search = activity::query(&node.activity, move |index, _| {
+        index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED)
+    });
     let Indexed { found, behind } = search.await?;
     let mut answer = v1::SearchRequestsResponse { behind_leaves: behind, ..Default::default() };
     let (mut bytes, is_full) = (0, u32::try_from(found.len()) == Ok(size));

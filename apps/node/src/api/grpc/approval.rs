@@ -4,12 +4,11 @@
 use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{check_same_tenant, client};
-use crate::approval;
+use crate::features::sign::approved;
+use crate::net::wire;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::pipeline::Call;
-use crate::sign::approved;
-use crate::wire;
-use crate::wire::reply::status;
+use crate::pipeline::{Call, approval};
 use std::sync::Arc;
 use tally_domain::{Reason, Refusal, Tenant};
 use tally_proto::v1;
@@ -64,9 +63,10 @@ impl ApprovalApi {
         request: Request<v1::SubmitApprovalRequest>,
     ) -> Result<Response<v1::SubmitApprovalResponse>, Status> {
         let tenant = client(&self.0, &request)?.tenant;
-        let work = |Call { node, envelope, .. }, _| async move {
+        let node = self.0.clone();
+        let work = |Call { envelope, .. }, _| async move {
             let row = approval::submit(&node, &tenant, envelope).await?;
-            approved::lead_if_approved(&node, &row).await;
+            approved::lead_if_approved(&node.sign, &row).await;
             Ok(v1::SubmitApprovalResponse { request: Some(approval::view(&node, &row).await?) })
         };
         serve(&self.0, request, span!("approval"), RunMode::ToCompletion, work).await

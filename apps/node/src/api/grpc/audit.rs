@@ -2,11 +2,11 @@
 
 use super::service::service;
 use super::{client, events, refused};
-use crate::log::checkpoint;
+use crate::features::log::checkpoint;
 use crate::net::caller::Caller;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::request::auditors::{check_still_auditor, is_auditor};
-use crate::wire::reply::status;
+use crate::pipeline::request::auditors::{check_still_auditor, is_auditor};
 use std::sync::Arc;
 use tally_domain::Reason;
 use tally_proto::v1;
@@ -93,7 +93,7 @@ impl AuditApi {
         request: Request<v1::GetCheckpointRequest>,
     ) -> Result<Response<v1::GetCheckpointResponse>, Status> {
         check_auditor(&self.0, &request)?;
-        let (size, note) = checkpoint::note(&self.0).await.map_err(|r| status(&r))?;
+        let (size, note) = checkpoint::note(&self.0.log).await.map_err(|r| status(&r))?;
         Ok(Response::new(v1::GetCheckpointResponse { note, size }))
     }
 }

@@ -1,8 +1,8 @@
 //! Reports bans and interrupted checks of peers, to callers that may see the affected keys.
 
 use super::visibility::Visibility;
+use crate::features::sign;
 use crate::node::Node;
-use crate::sign;
 use tally_proto::v1;
 
 /// The peers that this node has banned.
@@ -35,7 +35,7 @@ pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
 /// The checks of peers' messages that were interrupted since each key last got new shares.
 pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Vec<v1::InterruptedCheck> {
     let checks =
-        sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.sees_key(node, &check.key));
+        sign::pending_checks::interrupted(&node.sign).into_iter().filter(|check| visibility.sees_key(node, &check.key));
     let out = checks.map(|check| v1::InterruptedCheck {
         key: check.key.to_string(),
         node: check.peer.to_string(),

@@ -1,7 +1,8 @@
 //! Reports when certificates expire, for `GetStatus` and the metrics.
 
 use super::visibility::Visibility;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::node::Node;
 use tally_domain::UnixMillis;
 use tally_domain::roster::RosterClient;
 use tally_proto::v1;

@@ -6,17 +6,16 @@ use super::visibility::{Visibility, visibility};
 use super::{
     FROZEN, bans, certificates, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch,
 };
-use crate::approval;
-use crate::approval::cancel;
-use crate::backup;
-use crate::key;
+use crate::clock::now;
+use crate::features::shares::key_signers;
+use crate::features::{backup, key, reshare, retirement};
 use crate::net::caller::Caller;
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::{Node, now};
-use crate::peers::shares::key_signers;
+use crate::net::wire;
+use crate::net::wire::reply::status;
+use crate::node::Node;
 use crate::pipeline::Call;
-use crate::wire;
-use crate::wire::reply::status;
+use crate::pipeline::approval::{self, cancel};
+use crate::state::hsm_keys::HsmKeyEntry;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_chains::Wallet;
@@ -103,10 +102,10 @@ impl ClientApi {
         &self,
         request: Request<v1::CancelRequestRequest>,
     ) -> Result<Response<v1::CancelRequestResponse>, Status> {
-        let work = |Call { node, client, envelope }, _| async move {
-            let (tenant, id) = cancel::cancel(&node, &client, envelope).await?;
-            let row = node.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
-            let request = approval::with_approvals(&node, wire::request_out(row), &tenant).await?;
+        let work = |Call { ctx, client, envelope }, _| async move {
+            let (tenant, id) = cancel::cancel(&ctx, &client, envelope).await?;
+            let row = ctx.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
+            let request = approval::with_approvals(&ctx, wire::request_out(row), &tenant).await?;
             Ok(v1::CancelRequestResponse { request: Some(request) })
         };
         serve(&self.0, request, span!("cancel"), RunMode::ToCompletion, work).await
@@ -140,7 +139,7 @@ impl ClientApi {
         &self,
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
-        let work = |call, _| retrying(call, key::create);
+        let work = |call, _| retrying(self.0.clone(), self.0.key.clone(), call, key::create);
         let mut created = serve(&self.0, request, span!("create_key"), RunMode::UntilDeadline, work).await?;
         created.get_mut().key.iter_mut().for_each(|key| add_network(&self.0, key));
         Ok(created)
@@ -151,7 +150,9 @@ impl ClientApi {
         request: Request<v1::ChangeSharesRequest>,
     ) -> Result<Response<v1::ChangeSharesResponse>, Status> {
         let work = |call, rest: v1::ChangeSharesRequest| {
-            retrying(call, move |call| key::shares::change(call, rest.prepare_only))
+            retrying(self.0.clone(), self.0.reshare.clone(), call, move |ctx, call| {
+                reshare::change(ctx, call, rest.prepare_only)
+            })
         };
         serve(&self.0, request, span!("change_shares"), RunMode::ToCompletion, work).await
     }
@@ -160,7 +161,11 @@ impl ClientApi {
         &self,
         request: Request<v1::RetireKeyRequest>,
     ) -> Result<Response<v1::RetireKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::retirement::retire_or_destroy(call, KeyRetirement::Retire));
+        let work = |call, _| {
+            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+                retirement::retire_or_destroy(ctx, call, KeyRetirement::Retire)
+            })
+        };
         let response = serve(&self.0, request, span!("retire_key"), RunMode::ToCompletion, work).await?;
         Ok(response.map(|retirement| v1::RetireKeyResponse { end: Some(retirement) }))
     }
@@ -169,7 +174,11 @@ impl ClientApi {
         &self,
         request: Request<v1::DestroyKeyRequest>,
     ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::retirement::retire_or_destroy(call, KeyRetirement::Destroy));
+        let work = |call, _| {
+            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+                retirement::retire_or_destroy(ctx, call, KeyRetirement::Destroy)
+            })
+        };
         let response = serve(&self.0, request, span!("destroy_key"), RunMode::ToCompletion, work).await?;
         Ok(response.map(|retirement| v1::DestroyKeyResponse { end: Some(retirement) }))
     }
@@ -265,7 +274,7 @@ impl ClientApi {
         let visibility = visibility(&self.0, &request)?;
         let is_visible =
             |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
-        let mut backups = backup::status::report(&self.0, is_visible);
+        let mut backups = backup::status::report(&self.0.backup, is_visible);
         // Fault messages contain file names, which would reveal other tenants' key names.
         if !visibility.sees_all() && !backups.faults.is_empty() {
             backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
@@ -302,13 +311,13 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         time_ms: now().0,
         started_at_ms: node.started_at.0,
         log_size: node.store.log_size()?,
-        sessions: u32::try_from(node.sessions.count()).unwrap_or(u32::MAX),
+        sessions: u32::try_from(node.sign.sessions().count()).unwrap_or(u32::MAX),
         keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
         hsm: Some(hsm),
         peers: peers(node),
         bans: bans::bans(node, visibility),
         recovering: node.check_not_fenced().is_err(),
-        learning: crate::peers::state_sync::status(node)?,
+        learning: crate::features::state_sync::status(&node.sync)?,
         freezes: visibility.freezes(node),
         role: role(node, node.name()),
         quorum: Some(quorum(node)),
@@ -319,7 +328,7 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         heard_bans: bans::peer_bans(node, visibility),
         interrupted_checks: bans::interrupted_checks(node, visibility),
         bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
-        key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
+        key_signers: key_signers(&node.shares, |tenant| visibility.owned_by(Some(tenant))),
         certificates: certificates::expiries(node, visibility),
         sinks: if visibility.sees_all() { super::events::sinks(node) } else { Vec::new() },
         replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
@@ -344,7 +353,7 @@ fn quorum(node: &Node) -> v1::Quorum {
 }
 
 fn with_current_state(node: &Node, mut key: v1::Key) -> v1::Key {
-    backup::status::set_backup_status(node, &mut key);
+    backup::status::set_backup_status(&node.backup, &mut key);
     let Ok(name) = KeyName::parse(&key.name) else { return key };
     add_network(node, &mut key);
     if let Some(retirement) = node.retirements.state(&name) {
@@ -361,7 +370,7 @@ fn add_network(node: &Node, key: &mut v1::Key) {
 }
 
 /// Finds a key for a caller; another tenant's key counts as unknown.
-fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::node::keys::KeyEntry, Status> {
+fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::state::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
     let unknown = || {
         status(

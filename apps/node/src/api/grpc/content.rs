@@ -2,10 +2,10 @@
 
 use super::client;
 use super::service::service;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::node::contents::UploadChunk;
-use crate::request::content::check_edition;
-use crate::wire::reply::status;
+use crate::pipeline::request::content::check_edition;
+use crate::pipeline::state::contents::UploadChunk;
 use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::detached::{CONTENT_MAX_BYTES, ContentRef, UPLOAD_CHUNK_BYTES};
@@ -52,7 +52,7 @@ fn put(node: &Node, client: &RosterClient, request: &v1::PutContentRequest) -> R
         return Ok(content_ref.size());
     }
     check_edition(node.bundle().edition())?;
-    node.contents.put(
+    node.contents().put(
         id,
         &client.id,
         &UploadChunk { content: content_ref, offset: request.offset, bytes: &request.piece },

@@ -1,12 +1,12 @@
 //! Streams events to auditors from a position in the audit log, and reports the status of the event sinks.
 
-use crate::events::{check_tenants, position, reader};
+use crate::features::events::state::SinkProgress;
+use crate::features::events::{check_tenants, position, reader};
 use crate::net::caller::Caller;
 use crate::net::stop_signal;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::node::sinks::SinkProgress;
-use crate::request::auditors::check_still_auditor;
-use crate::wire::reply::status;
+use crate::pipeline::request::auditors::check_still_auditor;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::{Reason, Refusal};
@@ -40,11 +40,11 @@ type EventSender = mpsc::Sender<Result<v1::ReadEventsResponse, Status>>;
 pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> Result<EventStream, Refusal> {
     let invalid = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
     let filter = Filter::new(&params.types, &params.tenants).map_err(invalid)?;
-    check_tenants(&node, &filter)?;
-    let size = node.sinks.outbox.log_end()?;
+    check_tenants(&node.events, &filter)?;
+    let size = node.events.sinks().outbox.log_end()?;
     let from = match params.since.as_str() {
         "" => Position::at(size),
-        since => position(&node, &since.parse().map_err(invalid)?)?,
+        since => position(&node.events, &since.parse().map_err(invalid)?)?,
     };
     let slot = READERS.try_acquire().map_err(|_| Reason::Overloaded)?;
     let end = if params.follow { u64::MAX } else { size };
@@ -80,7 +80,7 @@ async fn stream_events(
         }
     };
     send(&[], from).await;
-    let mut log = reader(node, filter);
+    let mut log = reader(&node.events, filter);
     while from.entry < end {
         check_still_auditor(node, caller)?;
         let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
@@ -111,5 +111,5 @@ pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
         paused: trouble.as_ref().is_some_and(|trouble| trouble.next_try.is_none()),
         fault: trouble.map(|trouble| trouble.fault).unwrap_or_default(),
     };
-    node.sinks.progress().into_iter().map(one).collect()
+    node.events.sinks().progress().into_iter().map(one).collect()
 }

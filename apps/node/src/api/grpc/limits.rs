@@ -3,8 +3,9 @@
 
 use super::service::service;
 use super::visibility::{owner_of, visibility};
-use crate::node::{Node, now};
-use crate::wire::reply::status;
+use crate::clock::now;
+use crate::net::wire::reply::status;
+use crate::node::Node;
 use std::sync::Arc;
 use tally_domain::ports::store::NamedBucket;
 use tally_domain::reservation::{BucketLedger, VotedReservation, horizon_ms};

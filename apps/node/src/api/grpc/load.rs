@@ -18,7 +18,7 @@ pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
     let threshold = threshold.map(|held| (held.record.name.clone(), held.state));
     let hsm_keys = node.hsm_keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
     let hsm_keys = hsm_keys.map(|held| (held.record.name.clone(), held.state()));
-    let stocks = node.presignatures.levels();
+    let stocks = node.sign.presignatures().levels();
     let to_key_use = |(name, state)| key_use(node, &name, state, stocks.get(&name).copied().unwrap_or_default());
     let mut uses: Vec<_> = threshold.chain(hsm_keys).map(to_key_use).collect();
     uses.sort_by(|a, b| b.last_signature_ms.cmp(&a.last_signature_ms).then_with(|| a.name.cmp(&b.name)));
@@ -27,7 +27,7 @@ pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
 }
 
 fn key_use(node: &Node, name: &KeyName, state: KeyState, stock: PoolLevel) -> v1::KeyUse {
-    let last_signature_ms = node.last_signed.last(name).map(|UnixMillis(ms)| ms);
+    let last_signature_ms = node.last_signed().last(name).map(|UnixMillis(ms)| ms);
     let state = node.retirements.state(name).map_or(state.as_str(), |end| end.as_str()).into();
     let (presignatures, presignatures_wanted) = (count(stock.ready), count(stock.target));
     v1::KeyUse { name: name.to_string(), state, last_signature_ms, presignatures, presignatures_wanted }
@@ -40,7 +40,7 @@ fn count(n: usize) -> u32 {
 /// How many calls and requests are in progress.
 pub fn load(node: &Node) -> v1::Load {
     let (calls, queued) = node.load.counts();
-    v1::Load { calls: count(calls), queued: count(queued), requests: count(node.inflight.count()) }
+    v1::Load { calls: count(calls), queued: count(queued), requests: count(node.inflight().count()) }
 }
 
 /// How long the stages of sessions have taken.

@@ -2,20 +2,12 @@
 
 use super::serve::await_response;
 use super::service::service;
-use crate::approval;
-use crate::bundle;
-use crate::freeze;
-use crate::key;
-use crate::net::caller;
-use crate::net::deadline;
+use crate::features::sign::{self, approved};
+use crate::features::{bundle, freeze, heartbeat, key, reshare, retirement, shares, state_sync};
+use crate::net::wire::reply::status;
+use crate::net::{caller, deadline, wire};
 use crate::node::Node;
-use crate::peers;
-use crate::peers::shares;
-use crate::request;
-use crate::sign;
-use crate::sign::approved;
-use crate::wire;
-use crate::wire::reply::status;
+use crate::pipeline::{approval, request};
 use std::sync::Arc;
 use tally_domain::{NodeName, Refusal};
 use tally_proto::v1;
@@ -100,7 +92,10 @@ service!(PeerService for PeerApi {
 impl PeerApi {
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let from = peer(&self.0, &request)?;
-        peers::handle_heartbeat(&self.0, &from, request.into_inner()).await.map(Response::new).map_err(|r| status(&r))
+        heartbeat::handle_heartbeat(&self.0.heartbeat, &from, request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(|r| status(&r))
     }
 
     async fn propose_sign(
@@ -111,13 +106,13 @@ impl PeerApi {
         let span = tracing::info_span!("join_sign", leader = %from, request = field::Empty);
         let node = self.0.clone();
         // Run in a separate task, so that work already persisted is completed even if the leader disconnects.
-        let work = async move { sign::join::propose_sign(&node, from, request.into_inner()).await };
+        let work = async move { sign::join::propose_sign(&node.sign, from, request.into_inner()).await };
         await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn presign(&self, request: Request<v1::PresignRequest>) -> Result<Response<v1::PresignResponse>, Status> {
         let from = leader(&self.0, &request)?;
-        await_response(tokio::spawn(sign::presign::on_request(self.0.clone(), from, request.into_inner()))).await
+        await_response(tokio::spawn(sign::presign::on_request(self.0.sign.clone(), from, request.into_inner()))).await
     }
 
     async fn propose_key(
@@ -127,7 +122,7 @@ impl PeerApi {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("join_key", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { key::join::propose_key(&node, from, request.into_inner()).await };
+        let work = async move { key::join::propose_key(&node.key, from, request.into_inner()).await };
         await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
@@ -135,7 +130,7 @@ impl PeerApi {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("vote", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { sign::join::vote(&node, from, request.into_inner()).await };
+        let work = async move { sign::join::vote(&node.sign, from, request.into_inner()).await };
         await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
@@ -144,14 +139,14 @@ impl PeerApi {
         let frame = request.into_inner();
         self.0.fences.record_last_entry(&from, frame.leaf.map(wire::signed_message_in));
         let session = wire::session(&frame.session).map_err(|r| status(&r))?;
-        let delivered = self.0.sessions.deliver(session, from, frame.from, frame.message);
+        let delivered = self.0.sign.sessions().deliver(session, from, frame.from, frame.message);
         delivered.map(|()| Response::new(v1::DeliverResponse {})).map_err(|r| status(&r))
     }
 
     async fn recover(&self, request: Request<v1::RecoverRequest>) -> Result<Response<v1::RecoverResponse>, Status> {
         let from = leader(&self.0, &request)?;
         let node = self.0.clone();
-        let work = async move { sign::join::recover(&node, from, request.into_inner()).await };
+        let work = async move { sign::join::recover(&node.sign, from, request.into_inner()).await };
         await_response(tokio::spawn(work)).await
     }
 
@@ -173,7 +168,7 @@ impl PeerApi {
         let from = peer(&self.0, &request)?;
         let span = tracing::info_span!("announced", home = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { key::names::on_announcement(&node, from, request.into_inner()).await };
+        let work = async move { key::names::on_announcement(&node.key, from, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -185,7 +180,7 @@ impl PeerApi {
         let from = peer(&self.0, &request)?;
         let node = self.0.clone();
         let work = async move {
-            freeze::gossip::on_announcement(&node, from, request.into_inner())
+            freeze::gossip::on_announcement(&node.freeze, from, request.into_inner())
                 .await
                 .map(|()| v1::AnnounceFreezeResponse {})
         };
@@ -197,7 +192,7 @@ impl PeerApi {
         request: Request<v1::FetchFreezesRequest>,
     ) -> Result<Response<v1::FetchFreezesResponse>, Status> {
         peer(&self.0, &request)?;
-        Ok(Response::new(freeze::gossip::page(&self.0, request.get_ref().skip)))
+        Ok(Response::new(freeze::gossip::page(&self.0.freeze, request.get_ref().skip)))
     }
 
     // Serves a page of state sync. It is not named `Fetch...`, because those calls are served before a starting node
@@ -205,7 +200,7 @@ impl PeerApi {
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
         let (from, node) = (unfenced_peer(&self.0, &request)?, self.0.clone());
         await_response(tokio::task::spawn_blocking(move || {
-            peers::state_sync::serve_page(&node, &from, request.get_ref())
+            state_sync::serve_page(&node.sync, &from, request.get_ref())
         }))
         .await
     }
@@ -217,7 +212,7 @@ impl PeerApi {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("join_unfreeze", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { freeze::propose_unfreeze(&node, from, request.into_inner()).await };
+        let work = async move { freeze::propose_unfreeze(&node.freeze, from, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -226,7 +221,7 @@ impl PeerApi {
         request: Request<v1::FetchEpochRequest>,
     ) -> Result<Response<v1::FetchEpochResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
-        peers::epochs::report(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        shares::epochs::report(&self.0.shares, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn propose_shares(
@@ -235,7 +230,7 @@ impl PeerApi {
     ) -> Result<Response<v1::ProposeSharesResponse>, Status> {
         let from = unfenced_peer(&self.0, &request)?;
         let span = tracing::info_span!("new_shares", leader = %from, request = tracing::field::Empty);
-        let work = key::shares::member::on_proposal(self.0.clone(), from, request.into_inner());
+        let work = reshare::member::on_proposal(self.0.reshare.clone(), from, request.into_inner());
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -245,7 +240,7 @@ impl PeerApi {
     ) -> Result<Response<v1::ProposeEpochResponse>, Status> {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("epoch_vote", leader = %from, request = tracing::field::Empty);
-        let work = key::shares::member::on_record(self.0.clone(), from, request.into_inner());
+        let work = reshare::member::on_record(self.0.reshare.clone(), from, request.into_inner());
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -255,9 +250,9 @@ impl PeerApi {
     ) -> Result<Response<v1::AnnounceEpochResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::spawn(
-            async move { key::shares::member::on_certificate(&node, request.into_inner()).await },
-        ))
+        await_response(tokio::spawn(async move {
+            reshare::member::on_certificate(&node.reshare, request.into_inner()).await
+        }))
         .await
     }
 
@@ -267,7 +262,7 @@ impl PeerApi {
     ) -> Result<Response<v1::FetchKeyIdsResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::task::spawn_blocking(move || key::shares::request_ids::page(&node, request.get_ref())))
+        await_response(tokio::task::spawn_blocking(move || shares::request_ids::page(&node.shares, request.get_ref())))
             .await
     }
 
@@ -278,7 +273,7 @@ impl PeerApi {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("join_key_end", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { key::retirement::on_proposal(&node, from, request.into_inner()).await };
+        let work = async move { retirement::on_proposal(&node.retirement, from, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -289,7 +284,7 @@ impl PeerApi {
         let from = unfenced_peer(&self.0, &request)?;
         let span = tracing::info_span!("announced_key_end", %from);
         let node = self.0.clone();
-        let work = async move { key::retirement::on_announcement(&node, request.into_inner()).await };
+        let work = async move { retirement::on_announcement(&node.retirement, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -298,7 +293,7 @@ impl PeerApi {
         request: Request<v1::FetchKeyEndsRequest>,
     ) -> Result<Response<v1::FetchKeyEndsResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
-        Ok(Response::new(peers::retirements::page(&self.0, &request.get_ref().after)))
+        Ok(Response::new(retirement::gossip::page(&self.0.retirement, &request.get_ref().after)))
     }
 
     async fn announce_approval(
@@ -311,7 +306,7 @@ impl PeerApi {
         let work = async move {
             let (response, updated) = approval::on_announcement(&node, from, request.into_inner()).await?;
             if let Some(row) = &updated {
-                approved::lead_if_approved(&node, row).await;
+                approved::lead_if_approved(&node.sign, row).await;
             }
             Ok(response)
         };
@@ -324,9 +319,9 @@ impl PeerApi {
     ) -> Result<Response<v1::TellBundleResponse>, Status> {
         let from = unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::spawn(
-            async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await },
-        ))
+        await_response(tokio::spawn(async move {
+            bundle::gossip::on_announcement(&node.bundles, from, request.into_inner()).await
+        }))
         .await
     }
 
@@ -335,7 +330,7 @@ impl PeerApi {
         request: Request<v1::FetchBundleRequest>,
     ) -> Result<Response<v1::FetchBundleResponse>, Status> {
         peer(&self.0, &request)?;
-        bundle::gossip::chunk(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        bundle::gossip::chunk(&self.0.bundles, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn fetch_content(
@@ -351,7 +346,7 @@ impl PeerApi {
         request: Request<v1::FetchActivationsRequest>,
     ) -> Result<Response<v1::FetchActivationsResponse>, Status> {
         peer(&self.0, &request)?;
-        bundle::gossip::activations(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        bundle::gossip::activations(&self.0.bundles, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn fetch_shares(
@@ -359,11 +354,11 @@ impl PeerApi {
         request: Request<v1::FetchSharesRequest>,
     ) -> Result<Response<v1::FetchSharesResponse>, Status> {
         peer(&self.0, &request)?;
-        Ok(Response::new(shares::page(&self.0, &request.get_ref().after)))
+        Ok(Response::new(shares::page(&self.0.shares, &request.get_ref().after)))
     }
 
     async fn fetch_key(&self, request: Request<v1::FetchKeyRequest>) -> Result<Response<v1::FetchKeyResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
-        key::join::fetch_key(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        key::join::fetch_key(&self.0.key, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 }

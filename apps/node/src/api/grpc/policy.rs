@@ -5,20 +5,17 @@ use super::serve::{RunMode, await_response, retrying, serve, span};
 use super::service::service;
 use super::visibility::Visibility;
 use super::{check_same_tenant, client, refused};
-use crate::approval;
-use crate::bundle;
-use crate::bundle::BUNDLE_MAX_BYTES;
-use crate::bundle::simulate::DetailLevel;
-use crate::log::explain;
-use crate::log::explain::{explain, find_request};
-use crate::log::replay::replay;
+use crate::features::bundle::simulate::DetailLevel;
+use crate::features::bundle::{self, BUNDLE_MAX_BYTES};
+use crate::features::log::explain::{self, explain, find_request};
+use crate::features::log::replay::replay;
 use crate::net::caller::Caller;
-use crate::net::deadline;
+use crate::net::wire::reply::status;
+use crate::net::{deadline, wire};
 use crate::node::Node;
-use crate::request::auditors::is_auditor;
-use crate::request::{content, offload_if};
-use crate::wire;
-use crate::wire::reply::status;
+use crate::pipeline::approval;
+use crate::pipeline::request::auditors::is_auditor;
+use crate::pipeline::request::{content, offload_if};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::NamedBucket;
@@ -85,7 +82,7 @@ impl PolicyApi {
             version: bundle.version(),
             rules: rules.collect(),
             bundle: match include_bundle {
-                true => bundle::bytes(&self.node, &bundle.digest()).map_err(|r| status(&r))?,
+                true => bundle::bytes(&self.node.bundles, &bundle.digest()).map_err(|r| status(&r))?,
                 false => Vec::new(),
             },
             not_after_ms: validity.map_or(0, |v| v.not_after.0),
@@ -98,7 +95,7 @@ impl PolicyApi {
         self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("propose_policy", client = %caller);
         let (node, bytes) = (self.node.clone(), request.into_inner().bundle);
-        let work = async move { bundle::propose::propose(&node, &bytes).await };
+        let work = async move { bundle::propose::propose(&node.bundles, &bytes).await };
         await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
 
@@ -107,19 +104,19 @@ impl PolicyApi {
         self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("activate_policy", client = %caller);
         let (node, version) = (self.node.clone(), request.get_ref().version);
-        let work = async move { bundle::propose::activate(&node, version).await };
+        let work = async move { bundle::propose::activate(&node.bundles, version).await };
         await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
 
     async fn veto(&self, request: Request<v1::VetoRequest>) -> Result<Response<v1::VetoResponse>, Status> {
-        let work = |call, _| retrying(call, bundle::veto::veto);
+        let work = |call, _| retrying(self.node.clone(), self.node.bundles.clone(), call, bundle::veto::veto);
         serve(&self.node, request, span!("veto_policy"), RunMode::EvenIfFenced, work).await
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         client(&self.node, &request)?;
-        let known = bundle::all(&self.node).map_err(|r| status(&r))?;
-        let proposals = known.iter().map(|known| bundle::encode::proposal_out(&self.node, known)).collect();
+        let known = bundle::all(&self.node.bundles).map_err(|r| status(&r))?;
+        let proposals = known.iter().map(|known| bundle::encode::proposal_out(&self.node.bundles, known)).collect();
         Ok(Response::new(v1::HistoryResponse { proposals }))
     }
 
@@ -137,11 +134,12 @@ impl PolicyApi {
             let intent = content::attached(&node, &intent, &client.id)?.unwrap_or(intent);
             let bundle = match params.draft.as_slice() {
                 [] => node.bundle(),
-                draft => bundle::simulate::load_draft(&node, draft)?,
+                draft => bundle::simulate::load_draft(&node.bundles, draft)?,
             };
             let visibility = Visibility::of(&client, node.bundle().roster());
             let is_visible = |bucket: &NamedBucket| visibility.sees_usage(&node, bucket);
-            let evaluation = bundle::simulate::simulate(&node, &intent, &bundle, detail_level(&client), is_visible)?;
+            let evaluation =
+                bundle::simulate::simulate(&node.bundles, &intent, &bundle, detail_level(&client), is_visible)?;
             Ok(v1::SimulateResponse { judgement: Some(evaluation) })
         };
         if is_large {
@@ -156,7 +154,7 @@ impl PolicyApi {
         let params = request.into_inner();
         let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
         check_same_tenant(&client, &tenant)?;
-        let row = find_request(&self.node, &tenant, id).map_err(|r| status(&r))?;
+        let row = find_request(&self.node.log, &tenant, id).map_err(|r| status(&r))?;
         let outcome = match is_reported_here(&self.node, &row) || approval::is_known(&self.node, &row) {
             true => Some(approval::with_approvals(&self.node, wire::request_out(row.clone()), &tenant).await),
             false => None,
@@ -167,7 +165,7 @@ impl PolicyApi {
         let permit = self.explanations.clone().acquire_owned().await;
         let work = tokio::task::spawn_blocking(move || {
             let _place = permit;
-            let explained = explain(&node, &row, is_pending, detail_level(&client))?;
+            let explained = explain(&node.log, &row, is_pending, detail_level(&client))?;
             Ok(v1::ExplainResponse { outcome, ..explained })
         });
         await_response(work).await
@@ -185,8 +183,8 @@ impl PolicyApi {
         let (node, params) = (self.node.clone(), request.into_inner());
         let (out, stream) = mpsc::channel(STREAMED_AHEAD);
         tokio::task::spawn_blocking(move || {
-            let replayed = bundle::simulate::load_draft(&node, &params.draft)
-                .and_then(|draft| replay(&node, &draft, UnixMillis(params.since_ms), &caller, &out));
+            let replayed = bundle::simulate::load_draft(&node.bundles, &params.draft)
+                .and_then(|draft| replay(&node.log, &draft, UnixMillis(params.since_ms), &caller, &out));
             // Release the permit before sending the final message, because the reader may then start another replay.
             drop(permit);
             let last = match replayed {

@@ -2,15 +2,16 @@
 
 use super::refused;
 use super::service::service;
-use crate::approval::cancel;
-use crate::disk::write;
+use crate::clock::now;
 use crate::net::caller;
 use crate::net::owner::{BATCH_BYTES_MAX, BATCHES_CONTEXT, BATCHES_PER_CALL_MAX, response_context};
-use crate::node::last_signed::SigningRole;
-use crate::node::replicas::Replication;
-use crate::node::{Node, now};
-use crate::wire::reply::status;
-use crate::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::net::wire::reply::status;
+use crate::net::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::node::Node;
+use crate::pipeline::approval::cancel;
+use crate::pipeline::state::last_signed::SigningRole;
+use crate::state::disk::write;
+use crate::state::replicas::Replication;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl ReplicaApi {
 async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
     let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
     let (tenant, request) = prepared.request()?;
-    let _guard = node.inflight.try_take(&tenant, request)?;
+    let _guard = node.inflight().try_take(&tenant, request)?;
     node.check_can_participate().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
     let stored = node.store.request(&tenant, &request).ok()?;
     let has_result = stored.as_ref().is_some_and(|row| matches!(row.state, RequestState::Completed(_)));

@@ -1,9 +1,9 @@
 //! Shows clients the requests of their tenant.
 
-use crate::approval;
+use crate::net::wire;
 use crate::node::Node;
-use crate::request::full_result;
-use crate::wire;
+use crate::pipeline::approval;
+use crate::pipeline::request::full_result;
 use std::sync::Arc;
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::ports::store::{RequestRow, RequestState};

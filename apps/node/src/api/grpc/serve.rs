@@ -1,12 +1,11 @@
 //! The common wrapper for handlers whose request contains a signed message.
 
 use super::{client, refused};
-use crate::bundle::gossip::retry_on_new_bundle;
-use crate::net::deadline;
+use crate::features::bundle::gossip::retry_on_new_bundle;
+use crate::net::wire::reply::status;
+use crate::net::{deadline, wire};
 use crate::node::Node;
 use crate::pipeline::{Call, Reply};
-use crate::wire;
-use crate::wire::reply::status;
 use futures_util::FutureExt as _;
 use std::sync::Arc;
 use tally_domain::{ClientId, Reason, Refusal};
@@ -77,7 +76,7 @@ pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Resul
     let mut message = request.into_inner();
     let envelope = wire::envelope_in(message.take_envelope()).map_err(|r| status(&r))?;
     // Boxed, so that the code of a task is compiled once for each type of answer.
-    let work = work(Call { node: node.clone(), client, envelope }, message).instrument(span);
+    let work = work(Call { ctx: node.pipeline.clone(), client, envelope }, message).instrument(span);
     let work = match mode {
         RunMode::UntilDeadline => deadline::propagate(work).boxed(),
         RunMode::ToCompletion | RunMode::EvenIfFenced => deadline::hold_slot(work).boxed(),
@@ -85,12 +84,14 @@ pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Resul
     await_response(tokio::spawn(work)).await
 }
 
-/// Runs `work`, and retries if another bundle became active meanwhile.
-pub async fn retrying<T, W: Future<Output = Result<T, Refusal>>>(
+/// Runs a feature's `work`, and retries if another bundle became active meanwhile.
+pub async fn retrying<C, T, W: Future<Output = Result<T, Refusal>>>(
+    node: Arc<Node>,
+    feature: Arc<C>,
     call: Call,
-    work: impl Fn(Call) -> W,
+    work: impl Fn(Arc<C>, Call) -> W,
 ) -> Result<T, Refusal> {
-    retry_on_new_bundle(&call.node, || work(call.clone())).await
+    retry_on_new_bundle(&node.bundles, || work(feature.clone(), call.clone())).await
 }
 
 /// Awaits a task and converts its result to a gRPC response.

@@ -15,11 +15,11 @@ macro_rules! service {
             $(fn $method<'api, 'call>(
                 &'api self,
                 request: tonic::Request<$request>,
-            ) -> $crate::api::service::ResponseFuture<'call, $response>
+            ) -> $crate::api::grpc::service::ResponseFuture<'call, $response>
             where
                 'api: 'call,
             {
-                fn boxed(api: &$api, request: tonic::Request<$request>) -> $crate::api::service::ResponseFuture<'_, $response> {
+                fn boxed(api: &$api, request: tonic::Request<$request>) -> $crate::api::grpc::service::ResponseFuture<'_, $response> {
                     // An inherent method takes precedence over the trait's.
                     Box::pin(api.$method(request))
                 }

@@ -1,15 +1,13 @@
 //! Signs single intents and streams of intents. Each streamed intent is handled like a separate call.
 
 use super::refused;
-use crate::bundle::gossip::retry_on_new_bundle;
+use crate::features::bundle::gossip::retry_on_new_bundle;
+use crate::features::sign;
 use crate::net::caller::Caller;
-use crate::net::deadline;
-use crate::net::stop_signal;
+use crate::net::wire::reply::{retry_after_ms, status};
+use crate::net::{deadline, stop_signal, wire};
 use crate::node::Node;
-use crate::request::full_result;
-use crate::sign;
-use crate::wire;
-use crate::wire::reply::{retry_after_ms, status};
+use crate::pipeline::request::full_result;
 use std::sync::Arc;
 use tally_domain::{ClientId, Reason};
 use tally_proto::v1;
@@ -37,7 +35,8 @@ pub async fn sign_one(
     let envelope = wire::envelope_in(intent).map_err(|r| status(&r))?;
     let node = node.clone();
     let work = async move {
-        let stored = retry_on_new_bundle(&node, || sign::sign(&node, caller.clone(), envelope.clone())).await?;
+        let stored =
+            retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, caller.clone(), envelope.clone())).await?;
         full_result(&node, &stored).await
     };
     let work = tokio::spawn(deadline::propagate(work.instrument(span)));

@@ -5,18 +5,16 @@ use super::serve::{RunMode, SignedRequest, decode_response, serve, span, with_se
 use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{FROZEN, client, is_frozen, refused};
-use crate::key;
-use crate::net::deadline;
+use crate::features::key;
+use crate::features::vault::call::AttachedCard;
+use crate::features::vault::state::LoadedDomain;
+use crate::features::vault::stream::CardStream;
+use crate::features::vault::{self, domain_of, rotations};
+use crate::net::wire::reply::status;
+use crate::net::{deadline, wire};
 use crate::node::Node;
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::vaults::LoadedDomain;
 use crate::pipeline::{Call, Reply};
-use crate::vault;
-use crate::vault::call::AttachedCard;
-use crate::vault::stream::CardStream;
-use crate::vault::{domain_of, rotations};
-use crate::wire;
-use crate::wire::reply::status;
+use crate::state::hsm_keys::HsmKeyEntry;
 use futures_util::{Stream, StreamExt as _};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -68,8 +66,8 @@ impl TokenApi {
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| refused(Reason::Malformed))?;
         let envelope = wire::envelope_in(envelope(first)).map_err(|r| status(&r))?;
-        let call = Call { node: self.0.clone(), client, envelope };
-        let batch = CardStream::open(call, action).await.map_err(|r| status(&r))?;
+        let call = Call { ctx: self.0.pipeline.clone(), client, envelope };
+        let batch = CardStream::open(&self.0.vault, call, action).await.map_err(|r| status(&r))?;
         Ok((batch, inbound))
     }
 
@@ -80,7 +78,7 @@ impl TokenApi {
         action: Action,
         attached: fn(M) -> AttachedCard,
     ) -> Result<Reply, Status> {
-        let work = |call, message| vault::call::call(call, action, attached(message));
+        let work = |call, message| vault::call::call(self.0.vault.clone(), call, action, attached(message));
         serve(&self.0, request, span!("token", action), RunMode::UntilDeadline, work).await.map(Response::into_inner)
     }
 
@@ -95,12 +93,12 @@ impl TokenApi {
         };
         if held.record.home == *node.name() {
             let domain = domain_of(&held.record).map_err(|r| status(&r))?;
-            node.vaults.invalidate_record(&domain);
-            let loaded = node.vaults.load(&domain).map_err(|r| status(&r))?;
+            node.vault.vaults().invalidate_record(&domain);
+            let loaded = node.vault.vaults().load(&domain).map_err(|r| status(&r))?;
             fill(&mut out, &loaded);
-            let in_progress = rotations(node, &domain).map_err(|r| status(&r))?;
+            let in_progress = rotations(&node.vault, &domain).map_err(|r| status(&r))?;
             out.rotations = in_progress.iter().map(rotation_out).collect();
-            let pending_destruction = node.vaults.store.keys_to_destroy().map_err(|e| status(&e.into()))?;
+            let pending_destruction = node.vault.vaults().store.keys_to_destroy().map_err(|e| status(&e.into()))?;
             out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
         } else if held.state() == KeyState::Active {
             out.state = REMOTE_DOMAIN_STATE.into();
@@ -195,7 +193,8 @@ impl TokenApi {
         &self,
         request: Request<v1::CreateDomainRequest>,
     ) -> Result<Response<v1::CreateDomainResponse>, Status> {
-        let work = |call: Call, _| async { key::hsm::create(call.verify(Action::CreateDomain).await?).await };
+        let ctx = self.0.key.clone();
+        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateDomain).await?).await };
         let (held, rule) = serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
             .await?
             .into_inner();
@@ -206,7 +205,7 @@ impl TokenApi {
         &self,
         request: Request<v1::ChangeDomainRequest>,
     ) -> Result<Response<v1::ChangeDomainResponse>, Status> {
-        let work = |call, _| vault::domain::change(call);
+        let work = |call, _| vault::domain::change(self.0.vault.clone(), call);
         let result =
             serve(&self.0, request, span!("token", Action::ChangeDomain), RunMode::UntilDeadline, work).await?;
         decode_response(result.get_ref())
@@ -329,7 +328,7 @@ async fn tokenize_all(
                     Some(message) => {
                         let first = batch.count(message.cards.len()).map_err(|r| status(&r))?;
                         // This starts immediately, while the previous message is being stored.
-                        ahead.push_back(tokio::spawn(batch.prepare(node, first, message.cards)));
+                        ahead.push_back(tokio::spawn(batch.prepare(&node.vault, first, message.cards)));
                     }
                     None => ended = true,
                 }
@@ -338,7 +337,7 @@ async fn tokenize_all(
             Some(prepared) = ahead.next(), if !ahead.is_empty() => prepared,
         };
         let prepared = prepared.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
-        let rows = batch.store(node, prepared).await.map_err(|r| status(&r))?;
+        let rows = batch.store(&node.vault, prepared).await.map_err(|r| status(&r))?;
         let response = v1::BatchTokenizeResponse { rows, ..v1::BatchTokenizeResponse::default() };
         disconnected = responses.send(Ok(response)).await.is_err();
     }
@@ -357,7 +356,7 @@ async fn reveal_all(
     }
     while let Some(message) = inbound.message().await? {
         let first = batch.count(message.tokens.len()).map_err(|r| status(&r))?;
-        let rows = batch.reveal(node, first, message.tokens).await.map_err(|r| status(&r))?;
+        let rows = batch.reveal(&node.vault, first, message.tokens).await.map_err(|r| status(&r))?;
         let response = v1::BatchRevealResponse { rows, ..v1::BatchRevealResponse::default() };
         if responses.send(Ok(response)).await.is_err() {
             return Ok(());

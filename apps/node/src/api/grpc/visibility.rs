@@ -1,10 +1,10 @@
 //! Restricts a caller's view to the data of its own tenant. Clients of the group `auditors` may see everything.
 
 use super::client;
+use crate::net::wire;
 use crate::node::Node;
-use crate::request::auditors::is_auditor;
-use crate::request::tenants::owner;
-use crate::wire;
+use crate::pipeline::request::auditors::is_auditor;
+use crate::pipeline::request::tenants::owner;
 use tally_domain::freeze::Scope;
 use tally_domain::ports::store::NamedBucket;
 use tally_domain::roster::{Roster, RosterClient};

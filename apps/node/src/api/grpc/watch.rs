@@ -4,10 +4,9 @@
 use super::requests;
 use crate::net::caller::Caller;
 use crate::net::stop_signal;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::request::tenants;
-use crate::request::tenants::may_take;
-use crate::wire::reply::status;
+use crate::pipeline::request::tenants::{self, may_take};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

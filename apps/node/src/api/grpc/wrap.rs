@@ -4,12 +4,11 @@ use super::serve::{RunMode, SignedRequest, decode_response, serve, span, with_se
 use super::service::service;
 use super::visibility::visibility;
 use super::{FROZEN, is_frozen, refused};
-use crate::kek;
-use crate::key;
+use crate::features::{kek, key};
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::node::hsm_keys::HsmKeyEntry;
 use crate::pipeline::{Call, Reply};
-use crate::wire::reply::status;
+use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::wrap::BLOB_MAX_BYTES;
@@ -39,7 +38,7 @@ impl KeyWrapApi {
         action: Action,
         attached: fn(M) -> AttachedData,
     ) -> Result<Reply, Status> {
-        let work = |call, message| kek::wrap::call(call, action, attached(message));
+        let work = |call, message| kek::wrap::call(self.0.kek.clone(), call, action, attached(message));
         serve(&self.0, request, span!("wrap", action), RunMode::UntilDeadline, work).await.map(Response::into_inner)
     }
 }
@@ -83,7 +82,8 @@ impl KeyWrapApi {
         &self,
         request: Request<v1::CreateKekRequest>,
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
-        let work = |call: Call, _| async { key::hsm::create(call.verify(Action::CreateKek).await?).await };
+        let ctx = self.0.key.clone();
+        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateKek).await?).await };
         let (held, rule) =
             serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
         Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&held)?), rule }))
@@ -93,7 +93,7 @@ impl KeyWrapApi {
         &self,
         request: Request<v1::ChangeKekRequest>,
     ) -> Result<Response<v1::ChangeKekResponse>, Status> {
-        let work = |call, _| kek::change(call);
+        let work = |call, _| kek::change(self.0.kek.clone(), call);
         decode_response(serve(&self.0, request, span!("change_kek"), RunMode::UntilDeadline, work).await?.get_ref())
     }
 

@@ -2,7 +2,7 @@
 //! `data` holds the details that a gRPC client gets.
 
 use super::call::METHODS;
-use crate::wire::reply;
+use crate::net::wire::reply;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use tally_domain::reason::ERROR_DOMAIN;

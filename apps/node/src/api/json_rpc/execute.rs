@@ -1,15 +1,17 @@
 //! Handles one JSON-RPC call. Content to be signed becomes an intent, which is signed with the endpoint's intent key
 //! and processed like any other.
 
+use super::Endpoint;
 use super::account::{self, Account};
 use super::call::{Call, OffChainMessage};
 use super::error::RpcError;
-use super::{Endpoint, message::RpcCall};
-use crate::bundle::gossip::retry_on_new_bundle;
+use super::message::RpcCall;
+use crate::clock::now;
+use crate::features::bundle::gossip::retry_on_new_bundle;
+use crate::features::sign;
 use crate::net::caller::Caller;
 use crate::net::deadline;
-use crate::node::{fresh_rng, now};
-use crate::sign;
+use crate::randomness::fresh_rng;
 use prost::Message as _;
 use rand::Rng as _;
 use serde_json::{Value, json};
@@ -157,7 +159,9 @@ async fn signed(
     let envelope = endpoint.key.seal(PAYLOAD_TYPE, intent.to_bytes());
     let (node, client) = (endpoint.node.clone(), client.id.clone());
     let span = tracing::info_span!("rpc", client = %client, method, request = field::Empty, otel.name = method, otel.kind = "server");
-    let work = async move { retry_on_new_bundle(&node, || sign::sign(&node, client.clone(), envelope.clone())).await };
+    let work = async move {
+        retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, client.clone(), envelope.clone())).await
+    };
     // The slot is freed when the work is done, not when the caller disconnects.
     let work = tokio::spawn(deadline::run_until(until, slot, work.instrument(span)));
     let done = timeout_at(until, work).await.map_err(timed_out)?;

@@ -1,10 +1,11 @@
 //! The HTTP layer of JSON-RPC: one POST with one body, limited in size and time.
 
+use super::Endpoint;
 use super::call::label;
 use super::error::RpcError;
 use super::execute::{CallContext, TransactionFormat, execute};
 use super::message::{Body, Item, response as answer_to};
-use super::{Caller, Endpoint};
+use crate::net::caller::Caller;
 use crate::telemetry::metrics::names;
 use axum::Router;
 use axum::extract::{Request, State};

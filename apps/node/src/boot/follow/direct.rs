@@ -5,7 +5,7 @@
 //! This is safe because a request has one result, however often it is sent.
 
 use super::poller::JournalPoller;
-use crate::api;
+use crate::api::grpc;
 use crate::boot::serve::bounded_server;
 use crate::boot::{self, startup_bundle};
 use crate::config::Config;
@@ -17,8 +17,8 @@ use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
 use crate::net::owner::OwnerLink;
 use crate::net::tls::Tls;
+use crate::net::wire::reply::status;
 use crate::node::Node;
-use crate::wire::reply::status;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -139,7 +139,7 @@ fn refresh_view(
     // Read the revision first. If the store changes meanwhile, the view carries an outdated revision and is not used.
     let revision = replica.store.revision()?;
     if let Some(previous) = previous.filter(|previous| previous.version == (term, revision)) {
-        previous.local.iter().for_each(|(node, _)| node.vaults.expire());
+        previous.local.iter().for_each(|(node, _)| node.vault.vaults().expire());
         return Ok(previous);
     }
     // Discard cached data keys, because a token domain may have been suspended.
@@ -159,11 +159,11 @@ fn refresh_view(
             (owner.clone(), revision),
         )?);
         let limit = PEER_MESSAGE_MAX_BYTES;
-        let routes = Routes::new(api::signing(node.clone(), limit))
-            .add_service(api::key(node.clone(), limit))
-            .add_service(api::wrap(node.clone()))
-            .add_service(api::token(node.clone()))
-            .add_service(api::audit(node.clone(), limit));
+        let routes = Routes::new(grpc::signing(node.clone(), limit))
+            .add_service(grpc::key(node.clone(), limit))
+            .add_service(grpc::wrap(node.clone()))
+            .add_service(grpc::token(node.clone()))
+            .add_service(grpc::audit(node.clone(), limit));
         local = Some((node, routes.prepare()));
     }
     Ok(Arc::new(View { version: (term, revision), owner, local }))

@@ -2,10 +2,11 @@
 //! certificate authenticates the key record, and the record authenticates the share.
 
 use super::{RestoreContext, RestoreReport, create_sealing_key};
-use crate::disk::commit;
-use crate::node::backups::StoredBackup;
-use crate::node::keys::ShareError;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::backup::state::StoredBackup;
+use crate::node::Node;
+use crate::state::disk::commit;
+use crate::state::keys::ShareError;
 use anyhow::{Context as _, bail, ensure};
 use prost::Message as _;
 use std::collections::BTreeMap;

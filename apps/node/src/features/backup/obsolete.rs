@@ -3,8 +3,8 @@
 //! be restored without them.
 
 use super::peers::holders_without;
-use crate::node::Node;
-use crate::node::backups::{BackupCoverage, ObsoleteBackup, StoredBackup};
+use crate::features::backup::BackupContext;
+use crate::features::backup::state::{BackupCoverage, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
 use tally_domain::Digest;
 use tally_domain::key::end::RetirementState;
@@ -13,13 +13,13 @@ use tally_domain::ports::store::EpochState;
 use tally_recovery::{Kind, share};
 
 /// The obsolete share backups in this node's backup directory.
-pub(super) fn shares(node: &Node) -> Vec<ObsoleteBackup> {
-    let files = node.backups.files();
+pub(super) fn shares(ctx: &BackupContext) -> Vec<ObsoleteBackup> {
+    let files = ctx.backups.files();
     let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
     let certified: HashSet<Digest> = of_kind(Kind::Certificate).map(|stored| stored.label.id).collect();
     let old = |stored: &StoredBackup| {
         let (reason, keep_reason) =
-            classify(node, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
+            classify(ctx, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
         Some(ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep_reason })
     };
     of_kind(Kind::Share).filter_map(old).collect()
@@ -27,7 +27,7 @@ pub(super) fn shares(node: &Node) -> Vec<ObsoleteBackup> {
 
 /// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
 fn classify(
-    node: &Node,
+    ctx: &BackupContext,
     stored: &StoredBackup,
     record: &KeyRecord,
     certified: bool,
@@ -38,7 +38,7 @@ fn classify(
             || (!certified && (&now.tenant, now.request_id) == (&record.tenant, record.request_id))
     };
     let Some(held) =
-        node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
+        ctx.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
     else {
         return Some((
             "of a key that is not active at this node",
@@ -46,25 +46,25 @@ fn classify(
         ));
     };
     let current = &*held.record;
-    if node.retirements.state(&record.name) == Some(RetirementState::Destroyed) {
+    if ctx.retirements.state(&record.name) == Some(RetirementState::Destroyed) {
         return Some(("of a destroyed key", None));
     }
-    if record.epoch > current.epoch && (certified || is_change_pending(node, record)) {
+    if record.epoch > current.epoch && (certified || is_change_pending(ctx, record)) {
         return Some(("of a change that is not finished here", Some("its epoch may still become active".into())));
     }
-    let former_key = node.backups.key_id() != Some(stored.recovery_key);
+    let former_key = ctx.backups.key_id() != Some(stored.recovery_key);
     let reason = match () {
         () if record.epoch < current.epoch => "of an older epoch",
         () if record != current => "of a creation or change that was stopped",
         () if former_key => "under a former recovery key",
         () => return None,
     };
-    let lacking = holders_without(node, current, BackupCoverage::Both);
-    let in_doubt = node.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
+    let lacking = holders_without(ctx, current, BackupCoverage::Both);
+    let in_doubt = ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
     let keep_reason = if in_doubt {
         Some("the last drill did not pass".into())
     } else if lacking.is_empty() {
-        (former_key && !is_drill_verified(node, current))
+        (former_key && !is_drill_verified(ctx, current))
             .then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
         Some(format!("epoch {} is not backed up at {}", current.epoch.0, lacking.join(", ")))
@@ -73,15 +73,15 @@ fn classify(
 }
 
 /// Whether the node still stores the share of `record` for a share change. Also true if the store cannot be read.
-fn is_change_pending(node: &Node, record: &KeyRecord) -> bool {
-    let rows = node.store.key_epochs(&record.name).ok();
+fn is_change_pending(ctx: &BackupContext, record: &KeyRecord) -> bool {
+    let rows = ctx.store.key_epochs(&record.name).ok();
     rows.is_none_or(|rows| rows.iter().any(|row| row.record == *record && row.state != EpochState::Discarded))
 }
 
 /// Whether a recovery drill has decrypted this node's backup of `record`. Also true if the node holds no share.
-fn is_drill_verified(node: &Node, record: &KeyRecord) -> bool {
-    let Some(stored) = node.backups.find(&share::label(Kind::Share, record, node.name())) else {
-        return record.party(node.name()).is_none();
+fn is_drill_verified(ctx: &BackupContext, record: &KeyRecord) -> bool {
+    let Some(stored) = ctx.backups.find(&share::label(Kind::Share, record, ctx.name())) else {
+        return record.party(ctx.name()).is_none();
     };
-    node.backups.inventory().drill.1.as_ref().is_some_and(|drill| drill.proven.contains(&stored.digest.to_string()))
+    ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| drill.proven.contains(&stored.digest.to_string()))
 }

@@ -1,17 +1,17 @@
 //! Tracks which nodes have backed up a key's shares. Each node reports this itself, along with its list of shares.
 
 use super::has_backup;
-use crate::node::Node;
-use crate::node::backups::{BackupCoverage, PeerBackups};
-use crate::node::keys::KeyEntry;
+use crate::features::backup::BackupContext;
+use crate::features::backup::state::{BackupCoverage, PeerBackups};
+use crate::state::keys::KeyEntry;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, NodeName};
 use tally_proto::v1;
 use tally_recovery::Kind;
 
 /// How much of its share's backup this node has.
-fn own(node: &Node, record: &KeyRecord) -> BackupCoverage {
-    match (has_backup(node, Kind::Share, record), has_backup(node, Kind::Certificate, record)) {
+fn own(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
+    match (has_backup(ctx, Kind::Share, record), has_backup(ctx, Kind::Certificate, record)) {
         (false, _) => BackupCoverage::Nothing,
         (true, false) => BackupCoverage::Share,
         (true, true) => BackupCoverage::Both,
@@ -19,8 +19,8 @@ fn own(node: &Node, record: &KeyRecord) -> BackupCoverage {
 }
 
 /// `HeldShare.backup` of this node's share.
-pub fn status_name(node: &Node, record: &KeyRecord) -> &'static str {
-    match own(node, record) {
+pub fn status_name(ctx: &BackupContext, record: &KeyRecord) -> &'static str {
+    match own(ctx, record) {
         BackupCoverage::Nothing => "",
         BackupCoverage::Share => "share",
         BackupCoverage::Both => "certified",
@@ -47,11 +47,11 @@ pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
 }
 
 /// The holders of a key that are not known to have `wanted`.
-pub(super) fn holders_without(node: &Node, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
-    let (own, key) = (own(node, record), (record.name.to_string(), record.epoch.0));
-    let known = node.backups.inventory();
+pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+    let (own, key) = (own(ctx, record), (record.name.to_string(), record.epoch.0));
+    let known = ctx.backups.inventory();
     let has = |holder: &NodeName| match known.peers.get(holder) {
-        _ if holder == node.name() => own,
+        _ if holder == ctx.name() => own,
         // A key missing from the report is newer than it. Its share is backed up, because a node with a recovery key
         // writes the backup before it signs the record.
         Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share),
@@ -61,8 +61,8 @@ pub(super) fn holders_without(node: &Node, record: &KeyRecord, wanted: BackupCov
 }
 
 /// The peers that use the same recovery key as this node.
-pub(super) fn with_same_key(node: &Node) -> Vec<String> {
-    let (own, bundle, known) = (node.backups.key_id(), node.bundle(), node.backups.inventory());
+pub(super) fn with_same_key(ctx: &BackupContext) -> Vec<String> {
+    let (own, bundle, known) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
     let same = known.peers.iter().filter(|(_, peer)| own.is_some() && peer.recovery_key == own);
     same.filter(|(name, _)| bundle.roster().node(name).is_some()).map(|(name, _)| name.to_string()).collect()
 }

@@ -1,8 +1,8 @@
 //! Scans the backup directory, so that the node reports only backups that currently exist.
 
 use super::BACKUP_DIR_TIMEOUT;
-use crate::node::Node;
-use crate::node::backups::{BackupTarget, StoredBackup};
+use crate::features::backup::BackupContext;
+use crate::features::backup::state::{BackupTarget, StoredBackup};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -23,26 +23,26 @@ pub(super) struct Scanner {
 
 impl Scanner {
     /// Updates the node's list of files. Returns whether the backup directory is usable.
-    pub(super) async fn run(&mut self, node: &Arc<Node>, target: &Arc<BackupTarget>) -> bool {
+    pub(super) async fn run(&mut self, ctx: &Arc<BackupContext>, target: &Arc<BackupTarget>) -> bool {
         let full_scan = self.last_full_scan.is_none_or(|last| last.elapsed() >= FULL_SCAN_INTERVAL);
         if full_scan {
             self.last_full_scan = Some(Instant::now());
         }
-        let moved = (node.clone(), target.clone());
+        let moved = (ctx.clone(), target.clone());
         let mut task = tokio::task::spawn_blocking(move || scan(&moved.0, &moved.1, full_scan));
         let outcome = match tokio::time::timeout(BACKUP_DIR_TIMEOUT, &mut task).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                node.backups.inventory().fault = Some("the backup directory is slow or not responding".into());
+                ctx.backups.inventory().fault = Some("the backup directory is slow or not responding".into());
                 task.await
             }
         };
         let fault = outcome.unwrap_or_else(|crash| Err(crash.into())).err().map(|error| format!("{error:#}"));
-        let mut state = node.backups.inventory();
+        let mut state = ctx.backups.inventory();
         if fault.is_some() && state.fault != fault {
             tracing::error!(fault, "the backup directory is unusable");
             state.files.clear();
-            node.shares.bump_version();
+            ctx.count_coverage_change();
         }
         state.listed = true;
         state.fault = fault;
@@ -52,8 +52,8 @@ impl Scanner {
 
 /// Checks the backup directory and copies the recovery key file into it. The custodians' recovery shares cannot decrypt
 /// anything without that file.
-pub(super) fn prepare(node: &Node, BackupTarget { backup_dir, key }: &BackupTarget) -> anyhow::Result<()> {
-    node.config.recovery.iter().try_for_each(|recovery| recovery.check_backup_dir(&node.config))?;
+pub(super) fn prepare(ctx: &BackupContext, BackupTarget { backup_dir, key }: &BackupTarget) -> anyhow::Result<()> {
+    ctx.config.recovery.iter().try_for_each(|recovery| recovery.check_backup_dir(&ctx.config))?;
     // A configured public-only key must not replace a copy that includes the encrypted private key.
     let is_sufficient = |copy: RecoveryKey| copy == *key || (copy.id() == key.id() && key.shares_needed().is_none());
     if !backup_dir.recovery_key(key.id()).is_ok_and(is_sufficient) {
@@ -62,34 +62,34 @@ pub(super) fn prepare(node: &Node, BackupTarget { backup_dir, key }: &BackupTarg
     Ok(())
 }
 
-fn scan(node: &Node, target: &BackupTarget, full_scan: bool) -> anyhow::Result<()> {
-    let busy = node.backups.io_lock.blocking_lock();
-    prepare(node, target)?;
+fn scan(ctx: &BackupContext, target: &BackupTarget, full_scan: bool) -> anyhow::Result<()> {
+    let busy = ctx.backups.io_lock.blocking_lock();
+    prepare(ctx, target)?;
     // Partial files appear in no list, so pruning would miss them. Also clear them after a fault, because the directory
     // may have missed the first scan.
-    if full_scan || node.backups.inventory().fault.is_some() {
+    if full_scan || ctx.backups.inventory().fault.is_some() {
         target.backup_dir.clear_leftovers()?;
     }
     drop(busy);
     // Read the drill receipt first, so that no file looks safe to destroy while a failed drill is still unknown.
-    load_drill_receipt(node, &target.backup_dir, full_scan);
+    load_drill_receipt(ctx, &target.backup_dir, full_scan);
     let listed = target.backup_dir.list()?;
     let due: BTreeSet<String> = {
-        let files = &node.backups.inventory().files;
+        let files = &ctx.backups.inventory().files;
         let differs = |file: &&String| full_scan || listed.get(*file) != files.get(*file).map(|(stamp, _)| stamp);
         listed.keys().chain(files.keys()).filter(differs).cloned().collect()
     };
     for file in due {
-        let _busy = node.backups.io_lock.blocking_lock();
+        let _busy = ctx.backups.io_lock.blocking_lock();
         let stamp = target.backup_dir.stamp(&file);
-        record_file(node, &file, stamp.map(|_| (stamp, read(node, target, &file))));
+        record_file(ctx, &file, stamp.map(|_| (stamp, read(ctx, target, &file))));
     }
     Ok(())
 }
 
-fn load_drill_receipt(node: &Node, backup_dir: &BackupDir, full_scan: bool) {
+fn load_drill_receipt(ctx: &BackupContext, backup_dir: &BackupDir, full_scan: bool) {
     let stamp = backup_dir.stamp(RECEIPT_FILE);
-    let state = node.backups.inventory();
+    let state = ctx.backups.inventory();
     // Always reread after a fault, because fixing a file's permissions does not change its stamp.
     if !full_scan && stamp.is_some() && stamp == state.drill.0 && state.drill_fault.is_none() {
         return;
@@ -107,14 +107,14 @@ fn load_drill_receipt(node: &Node, backup_dir: &BackupDir, full_scan: bool) {
             (Some(Receipt { outcome: Outcome::Failed, started_ms, ..Receipt::default() }), Some(fault))
         }
     };
-    let mut state = node.backups.inventory();
+    let mut state = ctx.backups.inventory();
     (state.drill, state.drill_fault) = ((stamp, receipt), fault);
 }
 
-fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, String> {
+fn read(ctx: &BackupContext, target: &BackupTarget, file: &str) -> Result<StoredBackup, String> {
     let backup = target.backup_dir.read(file).map_err(|error| error.to_string())?;
     let (cluster, writer) = (&backup.label.cluster, &backup.label.node);
-    if (cluster, writer) != (&node.boot.cluster, node.name()) {
+    if (cluster, writer) != (&ctx.boot.cluster, ctx.name()) {
         return Err(format!(
             "{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"
         ));
@@ -124,13 +124,13 @@ fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, 
     }
     let stored = StoredBackup::of(file.to_owned(), &backup);
     // Compare with the known digest, because anyone can create a file with a valid checksum.
-    if stored.record.is_some() && node.backups.file(file).is_some_and(|previous| previous.digest != stored.digest) {
+    if stored.record.is_some() && ctx.backups.file(file).is_some_and(|previous| previous.digest != stored.digest) {
         tracing::error!(file, "somebody has replaced a backup");
         return Err(format!("{file} was replaced by somebody else: find out who writes to the backup directory"));
     }
     let is_active = |key: &Arc<KeyRecord>| {
-        node.retirements.get(&key.name).is_none()
-            && node.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
+        ctx.retirements.get(&key.name).is_none()
+            && ctx.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
     };
     if stored.label.kind == Kind::Retirement && stored.record.as_ref().is_some_and(is_active) {
         return Err(format!(
@@ -142,15 +142,15 @@ fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, 
 
 /// Records a file's current content, or its removal. If that changes the backups of a threshold key, peers fetch this
 /// node's list again.
-pub(super) fn record_file(node: &Node, file: &str, found: Option<(FileStamp, Result<StoredBackup, String>)>) {
+pub(super) fn record_file(ctx: &BackupContext, file: &str, found: Option<(FileStamp, Result<StoredBackup, String>)>) {
     let of_key =
         |(_, stored): &(FileStamp, Result<StoredBackup, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
     let is_key_backup = found.as_ref().is_some_and(of_key);
     let before = match found {
-        Some(found) => node.backups.inventory().files.insert(file.to_owned(), found),
-        None => node.backups.inventory().files.remove(file),
+        Some(found) => ctx.backups.inventory().files.insert(file.to_owned(), found),
+        None => ctx.backups.inventory().files.remove(file),
     };
     if is_key_backup != before.as_ref().is_some_and(of_key) {
-        node.shares.bump_version();
+        ctx.count_coverage_change();
     }
 }

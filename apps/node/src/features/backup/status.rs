@@ -1,8 +1,9 @@
 //! Reports backup status to clients and metrics collectors.
 
 use super::{obsolete, peers};
-use crate::node::backups::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::backup::BackupContext;
+use crate::features::backup::state::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_proto::v1;
@@ -12,14 +13,14 @@ use tally_recovery::{Kind, share};
 const LISTED_MAX: usize = 200;
 
 /// Sets the backup status of an active key. For an HSM key, only the home node knows it.
-pub fn set_backup_status(node: &Node, key: &mut v1::Key) {
-    let Some(name) = KeyName::parse(&key.name).ok().filter(|name| node.retirements.get(name).is_none()) else { return };
-    key.not_backed_up_at = match node.keys.get(&name) {
+pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
+    let Some(name) = KeyName::parse(&key.name).ok().filter(|name| ctx.retirements.get(name).is_none()) else { return };
+    key.not_backed_up_at = match ctx.keys.get(&name) {
         Some(held) if held.state == KeyState::Active => {
-            peers::holders_without(node, &held.record, BackupCoverage::Share)
+            peers::holders_without(ctx, &held.record, BackupCoverage::Share)
         }
-        None if key.home == node.name().as_str() => {
-            let inventory = node.backups.inventory();
+        None if key.home == ctx.name().as_str() => {
+            let inventory = ctx.backups.inventory();
             let items = inventory.reported.values().flat_map(|(items, _)| items).filter(|item| item.name == key.name);
             let is_complete = matches!(items.map(|item| &item.state).min(), Some(BackupItemState::BackedUp { .. }));
             if is_complete { Vec::new() } else { vec![key.home.clone()] }
@@ -30,23 +31,23 @@ pub fn set_backup_status(node: &Node, key: &mut v1::Key) {
 }
 
 /// This node's backups, limited to the key names that `is_visible` accepts.
-pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
-    let (mut items, mut old) = (shares(node), obsolete::shares(node));
-    for (kind, (more, older)) in &node.backups.inventory().reported {
+pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
+    let (mut items, mut old) = (shares(ctx), obsolete::shares(ctx));
+    for (kind, (more, older)) in &ctx.backups.inventory().reported {
         items.extend(more.iter().map(|item| (*kind, item.clone())));
         old.extend(older.iter().cloned());
     }
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
-    let mut old: Vec<_> = old.into_iter().filter_map(|old| old_out(node, old, &is_visible)).collect();
+    let mut old: Vec<_> = old.into_iter().filter_map(|old| old_out(ctx, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
-    let (key, same_key_peers) = (node.backups.key_id(), peers::with_same_key(node));
-    let inventory = node.backups.inventory();
+    let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_key(ctx));
+    let inventory = ctx.backups.inventory();
     let unreadable = inventory.files.values().filter_map(|(_, stored)| stored.as_ref().err());
     let drill = inventory.drill.1.as_ref();
     let with_this_key = drill.filter(|drill| key.is_some_and(|key| drill.recovery_key == key.to_string()));
     v1::GetBackupsResponse {
-        node: node.name().to_string(),
+        node: ctx.name().to_string(),
         time_ms: now().0,
         recovery_key: key.map(|key| key.0.to_vec()).unwrap_or_default(),
         same_key_peers,
@@ -70,23 +71,22 @@ pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsR
     }
 }
 
-fn shares(node: &Node) -> Vec<(Kind, BackupItem)> {
-    let active = node.keys.all().into_iter().filter(|held| held.state == KeyState::Active).map(|held| held.record);
-    let own =
-        active.filter(|record| record.party(node.name()).is_some() && node.retirements.get(&record.name).is_none());
+fn shares(ctx: &BackupContext) -> Vec<(Kind, BackupItem)> {
+    let active = ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Active).map(|held| held.record);
+    let own = active.filter(|record| record.party(ctx.name()).is_some() && ctx.retirements.get(&record.name).is_none());
     own.map(|r| {
-        (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(node, &r) })
+        (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(ctx, &r) })
     })
     .collect()
 }
 
-fn state(node: &Node, record: &KeyRecord) -> BackupItemState {
-    let find = |kind| node.backups.find(&share::label(kind, record, node.name()));
+fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
+    let find = |kind| ctx.backups.find(&share::label(kind, record, ctx.name()));
     let (share, certificate) = (find(Kind::Share), find(Kind::Certificate));
-    let inventory = node.backups.inventory();
+    let inventory = ctx.backups.inventory();
     let reason = match (share, certificate, inventory.failed.get(&record.name)) {
         (Some(share), Some(_), _) => return BackupItemState::BackedUp { created_at: share.created_at },
-        _ if node.config.recovery.is_none() => "the node has no [recovery] in its configuration",
+        _ if ctx.config.recovery.is_none() => "the node has no [recovery] in its configuration",
         _ if inventory.fault.is_some() => "the backup directory is unusable",
         (_, _, Some(reason)) => reason,
         (Some(_), None, None) => "the share is backed up, and its quorum certificate will follow within seconds",
@@ -105,11 +105,11 @@ fn item_out((kind, BackupItem { name, version, state }): (Kind, BackupItem)) -> 
 }
 
 fn old_out(
-    node: &Node,
+    ctx: &BackupContext,
     ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup,
     is_visible: impl Fn(&str) -> bool,
 ) -> Option<v1::OldBackup> {
-    let stored = node.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
+    let stored = ctx.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
     let (digest, made_ms) = (stored.digest.0.to_vec(), stored.created_at.0);
     Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: keep.unwrap_or_default() })
 }

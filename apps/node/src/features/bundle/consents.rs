@@ -2,7 +2,8 @@
 //! consumed by the activation.
 
 use crate::config::Config;
-use crate::node::{Node, consent};
+use crate::features::bundle::BundleContext;
+use crate::state::consent;
 use std::collections::BTreeSet;
 use tally_domain::quorum::{Consent, NodeAssignment, consents};
 use tally_domain::roster::Roster;
@@ -71,13 +72,18 @@ pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<Stri
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
-pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+pub fn check(
+    ctx: &BundleContext,
+    before: &Roster,
+    after: &Roster,
+    lost_since: &BTreeSet<NodeName>,
+) -> Result<(), Refusal> {
     for change in consents(before, after) {
         let (subject, wanted) = subject_and_text(&change);
         let is_lost = matches!(&change, Consent::NodeAssignment(seat) if lost_since.contains(&seat.node));
-        let detail = match accepted(&node.config, &subject) {
+        let detail = match accepted(&ctx.config, &subject) {
             Some(text) if text == wanted => continue,
-            Some(_) if is_lost && accepted(&node.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
+            Some(_) if is_lost && accepted(&ctx.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
             Some(_) => format!("its operator has accepted a change for {subject} that differs from the bundle"),
             None => format!("its operator has accepted nothing for {subject}"),
         };
@@ -91,35 +97,35 @@ pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
-pub fn check_gone(node: &Node, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
-    let text = consent::read(&node.config, &seat_subject(peer)).unwrap_or_default();
+pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
+    let text = consent::read(&ctx.config, &seat_subject(peer)).unwrap_or_default();
     let seat = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
-    if peer == node.name() || !seat.is_ok_and(|seat| seat.removes_machine(roster)) {
+    if peer == ctx.name() || !seat.is_ok_and(|seat| seat.removes_machine(roster)) {
         let detail = format!("its operator has not accepted that {peer} is gone");
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
-    if node.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
+    if ctx.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
         return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable")));
     }
     Ok(())
 }
 
 /// The peers that the operator has declared gone.
-pub fn declared_gone(node: &Node, roster: &Roster) -> BTreeSet<NodeName> {
-    roster.nodes.iter().map(|n| n.name.clone()).filter(|peer| check_gone(node, roster, peer).is_ok()).collect()
+pub fn declared_gone(ctx: &BundleContext, roster: &Roster) -> BTreeSet<NodeName> {
+    roster.nodes.iter().map(|n| n.name.clone()).filter(|peer| check_gone(ctx, roster, peer).is_ok()).collect()
 }
 
 /// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
-pub fn consume(node: &Node, before: &Roster, after: &Roster) {
+pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
     for change in consents(before, after) {
         let (subject, wanted) = subject_and_text(&change);
         let earlier = displaced(&subject);
         // Keep a declaration that a machine is gone if it followed the consent to a change that retains the machine. It
         // applies to the next change.
-        let applies_to_next_change = accepted(&node.config, &earlier) == Some(wanted)
-            && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(node, before, &seat.node).is_ok());
+        let applies_to_next_change = accepted(&ctx.config, &earlier) == Some(wanted)
+            && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(ctx, before, &seat.node).is_ok());
         for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
-            if let Err(error) = consent::withdraw(&node.config, &used) {
+            if let Err(error) = consent::withdraw(&ctx.config, &used) {
                 tracing::warn!(
                     error = format!("{error:#}"),
                     "cannot remove a used consent; it remains valid until it expires"

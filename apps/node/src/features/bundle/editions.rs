@@ -2,7 +2,7 @@
 //! activated it, and could no longer take part in anything. So no node votes for a bundle until all nodes are known to
 //! support it.
 
-use crate::node::Node;
+use crate::features::bundle::BundleContext;
 use std::collections::BTreeSet;
 use tally_domain::activation::is_quorum;
 use tally_domain::{Edition, NodeName, Reason, Refusal};
@@ -13,13 +13,13 @@ use tally_policy::Bundle;
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
-pub fn check(node: &Node, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+pub fn check(ctx: &BundleContext, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
     if next.edition() <= active.edition() {
         return Ok(());
     }
     let others =
-        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name() && !gone.contains(name));
-    let reported = others.map(|name| (name, node.peers.status(name).edition));
+        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
+    let reported = others.map(|name| (name, ctx.peers.status(name).edition));
     refusal(next.edition(), reported).map_or(Ok(()), Err)
 }
 
@@ -28,21 +28,21 @@ pub fn check(node: &Node, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeNa
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
-pub fn check_remaining_nodes(node: &Node, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
     if active.edition() >= Edition::Two || !active.roster().earlier.is_empty() {
         return Ok(());
     }
     let others =
-        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name() && !gone.contains(name));
-    refusal(Edition::Two, others.map(|name| (name, node.peers.status(name).edition))).map_or(Ok(()), Err)
+        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
+    refusal(Edition::Two, others.map(|name| (name, ctx.peers.status(name).edition))).map_or(Ok(()), Err)
 }
 
 /// Whether the nodes that may be newer than the first release form a quorum. The first release does not treat the
 /// removal of a right as a restrictive change, and votes only after the time lock. An early vote without a quorum would
 /// only block every other successor of the active bundle until then.
-pub fn quorum_is_newer(node: &Node, active: &Bundle) -> bool {
+pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
     let names = active.roster().nodes.iter().map(|n| &n.name);
-    is_quorum(&newer(names.map(|name| (name, node.peers.status(name).edition))), active.roster())
+    is_quorum(&newer(names.map(|name| (name, ctx.peers.status(name).edition))), active.roster())
 }
 
 /// The nodes not known to run the first release. A node that has not reported its edition may be newer.

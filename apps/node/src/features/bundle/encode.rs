@@ -1,16 +1,15 @@
 //! Encodes a bundle's state for clients.
 
-use crate::bundle::{self, KnownBundle};
-use crate::node::Node;
+use crate::features::bundle::{self, BundleContext, KnownBundle};
 use prost::Message as _;
 use tally_domain::activation::{BundleCertificate, BundleVote};
 use tally_policy::{Change, Direction, changes};
 use tally_proto::v1;
 
 /// Encodes a bundle's state for clients, with its votes, its vetoes and, while it is open, its changes.
-pub fn proposal_out(node: &Node, known: &KnownBundle) -> v1::Proposal {
+pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
     let row = &known.row;
-    let changes = if known.state.is_open() { changed(node, known) } else { Vec::new() };
+    let changes = if known.state.is_open() { changed(ctx, known) } else { Vec::new() };
     v1::Proposal {
         version: row.bundle.version,
         digest: row.bundle.digest.0.to_vec(),
@@ -21,20 +20,20 @@ pub fn proposal_out(node: &Node, known: &KnownBundle) -> v1::Proposal {
         activated_ms: row.activated.as_ref().map_or(0, |(_, at)| at.0),
         tightens: row.restrictive,
         vetoed_by: known.vetoes.iter().map(|v| v.by.to_string()).collect(),
-        voted_by: voters(node, known),
+        voted_by: voters(ctx, known),
         changes: changes.iter().map(change_out).collect(),
     }
 }
 
 /// The bundle's changes to the active one.
-fn changed(node: &Node, known: &KnownBundle) -> Vec<Change> {
-    bundle::load_stored(node, &known.row.bundle.digest).map(|next| changes(&node.bundle(), &next)).unwrap_or_default()
+fn changed(ctx: &BundleContext, known: &KnownBundle) -> Vec<Change> {
+    bundle::load_stored(ctx, &known.row.bundle.digest).map(|next| changes(&ctx.bundle(), &next)).unwrap_or_default()
 }
 
-fn voters(node: &Node, known: &KnownBundle) -> Vec<String> {
+fn voters(ctx: &BundleContext, known: &KnownBundle) -> Vec<String> {
     let certificate = known.row.activated.as_ref().map(|(bytes, _)| BundleCertificate::decode(bytes.as_slice()));
     let votes = certificate.and_then(Result::ok).map(|c| c.votes).unwrap_or_default();
-    let bundle = node.bundle();
+    let bundle = ctx.bundle();
     votes
         .iter()
         .filter_map(|s| {

@@ -1,13 +1,10 @@
 //! Gossips policy bundles. A node announces a new bundle to every peer, which fetches and verifies it independently. A
 //! node that was unreachable fetches the activations it missed before it takes part in anything.
 
-use crate::bundle;
-use crate::bundle::propose;
-use crate::bundle::vote::{self, Stage, VoteQuery, VoteReply};
-use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, KnownBundle};
-use crate::node::Node;
+use crate::features::bundle::vote::{self, Stage, VoteQuery, VoteReply};
+use crate::features::bundle::{self, BUNDLE_MAX_BYTES, BundleContext, BundleState, KnownBundle, propose};
+use crate::net::wire;
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -38,10 +35,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub async fn announce_to_all(node: &Arc<Node>, name: BundleName) -> Result<v1::Told, Refusal> {
-    let acknowledged: Vec<_> = query_all(node, name, &VoteQuery::default()).await?.into_keys().collect();
-    let bundle = node.bundle();
-    let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|peer| *peer != node.name());
+pub async fn announce_to_all(ctx: &Arc<BundleContext>, name: BundleName) -> Result<v1::Told, Refusal> {
+    let acknowledged: Vec<_> = query_all(ctx, name, &VoteQuery::default()).await?.into_keys().collect();
+    let bundle = ctx.bundle();
+    let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|peer| *peer != ctx.name());
     let waiting = others.filter(|peer| !acknowledged.contains(peer)).map(ToString::to_string).collect();
     Ok(v1::Told { acknowledged: acknowledged.iter().map(ToString::to_string).collect(), waiting })
 }
@@ -51,15 +48,15 @@ pub async fn announce_to_all(node: &Arc<Node>, name: BundleName) -> Result<v1::T
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
 pub(super) async fn query_all(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     name: BundleName,
     query: &VoteQuery,
 ) -> Result<BTreeMap<NodeName, VoteReply>, Refusal> {
-    let known = Arc::new(bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?);
-    let calls = node.peers.by_reachability().into_iter().map(|peer| {
-        let (node, known, query) = (node.clone(), known.clone(), query.clone());
+    let known = Arc::new(bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?);
+    let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
+        let (ctx, known, query) = (ctx.clone(), known.clone(), query.clone());
         // Spawn a task, so that the call continues after the timeout.
-        let work = tokio::spawn(async move { (peer.clone(), announce_to(&node, &known, &peer, &query).await) });
+        let work = tokio::spawn(async move { (peer.clone(), announce_to(&ctx, &known, &peer, &query).await) });
         tokio::time::timeout(timings().bundle_gossip, work)
     });
     let responses = join_all(calls).await.into_iter().filter_map(|response| response.ok()?.ok());
@@ -67,7 +64,7 @@ pub(super) async fn query_all(
 }
 
 async fn announce_to(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     known: &KnownBundle,
     peer: &NodeName,
     query: &VoteQuery,
@@ -86,10 +83,10 @@ async fn announce_to(
         enough_willing: query.stage == Stage::Voting,
         confirming: query.stage == Stage::Confirming,
     };
-    let response = node.peers.call_with_probe(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
+    let response = ctx.peers.call_with_probe(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
         tracing::warn!(peer = %peer, bundle = %known.row.bundle, reason = r.reason.as_str(), "the peer did not accept the bundle");
     })?;
-    node.bundles.record_ack(known.announced_state(), peer);
+    ctx.proposals.record_ack(known.announced_state(), peer);
     if response.vote.is_some() || response.willing {
         return Ok(Ok(response.vote.map(wire::signed_message_in)));
     }
@@ -109,7 +106,7 @@ fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal
 /// # Errors
 /// As [`propose::store_from_peer`]; `PROTOCOL_VIOLATION`.
 pub async fn on_announcement(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     from: NodeName,
     request: v1::TellBundleRequest,
 ) -> Result<v1::TellBundleResponse, Refusal> {
@@ -117,23 +114,23 @@ pub async fn on_announcement(
     let digest = Digest::from_slice(&request.digest).ok_or_else(bad)?;
     let name = BundleName { version: request.version, digest };
     if request.vetoes.len().max(request.certificate.len()).max(request.without.len())
-        > node.bundle().roster().max_nodes()
+        > ctx.bundle().roster().max_nodes()
     {
         return Err(bad());
     }
     for veto in request.vetoes {
-        propose::store_veto(node, name, wire::signed_message_in(veto)).await?;
+        propose::store_veto(ctx, name, wire::signed_message_in(veto)).await?;
     }
     let mut is_new = false;
-    if bundle::find(node, name)?.is_none() {
-        let bytes = fetch(node, &from, digest).await?;
-        match propose::store_from_peer(node, &bytes).await {
+    if bundle::find(ctx, name)?.is_none() {
+        let bytes = fetch(ctx, &from, digest).await?;
+        match propose::store_from_peer(ctx, &bytes).await {
             // The bundle may follow one that this node does not know yet. Or it is one side of a fork, and a quorum has
             // already chosen a side.
             Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked) => {
-                catch_up(node, &from).await;
-                if bundle::find(node, name)?.is_none() {
-                    propose::store_from_peer(node, &bytes).await?;
+                catch_up(ctx, &from).await;
+                if bundle::find(ctx, name)?.is_none() {
+                    propose::store_from_peer(ctx, &bytes).await?;
                 }
             }
             outcome => drop(outcome?),
@@ -142,16 +139,16 @@ pub async fn on_announcement(
     }
     if !request.certificate.is_empty() {
         let certificate = wire::bundle_certificate_in(request.certificate);
-        let bytes = bundle::bytes(node, &digest)?;
-        match propose::activate_certified(node, &bytes, &certificate).await {
-            Err(behind) if behind.reason == Reason::BundleChain => catch_up(node, &from).await,
+        let bytes = bundle::bytes(ctx, &digest)?;
+        match propose::activate_certified(ctx, &bytes, &certificate).await {
+            Err(behind) if behind.reason == Reason::BundleChain => catch_up(ctx, &from).await,
             outcome => drop(outcome?),
         }
         return Ok(v1::TellBundleResponse::default());
     }
     if is_new {
         // Forward it, because the peer may crash before it has reached every node.
-        gossip_bundles(node);
+        gossip_bundles(ctx);
     }
     let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| bad()));
     let stage = match (request.enough_willing, request.confirming) {
@@ -160,7 +157,7 @@ pub async fn on_announcement(
         _ => Stage::Polling,
     };
     let query = VoteQuery { stage, without: without.collect::<Result<_, _>>()? };
-    Ok(match vote::reply_to_peer(node, name, &query).await {
+    Ok(match vote::reply_to_peer(ctx, name, &query).await {
         Ok(vote) => v1::TellBundleResponse {
             vote: vote.as_ref().map(wire::signed_message_out),
             willing: true,
@@ -173,12 +170,12 @@ pub async fn on_announcement(
     })
 }
 
-async fn fetch(node: &Arc<Node>, peer: &NodeName, digest: Digest) -> Result<Vec<u8>, Refusal> {
+async fn fetch(ctx: &Arc<BundleContext>, peer: &NodeName, digest: Digest) -> Result<Vec<u8>, Refusal> {
     let mut bytes = Vec::new();
     while bytes.len() <= BUNDLE_MAX_BYTES {
         let offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let request = v1::FetchBundleRequest { digest: digest.0.to_vec(), offset };
-        let chunk = node.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
+        let chunk = ctx.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
         if chunk.is_empty() {
             return Ok(bytes);
         }
@@ -191,10 +188,10 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName, digest: Digest) -> Result<Vec<
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub fn chunk(node: &Node, request: &v1::FetchBundleRequest) -> Result<v1::FetchBundleResponse, Refusal> {
+pub fn chunk(ctx: &BundleContext, request: &v1::FetchBundleRequest) -> Result<v1::FetchBundleResponse, Refusal> {
     let digest = Digest::from_slice(&request.digest).ok_or(Reason::BundleNotFound)?;
     let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
-    let chunk = bundle::bytes(node, &digest)?.into_iter().skip(offset).take(CHUNK_BYTES).collect();
+    let chunk = bundle::bytes(ctx, &digest)?.into_iter().skip(offset).take(CHUNK_BYTES).collect();
     Ok(v1::FetchBundleResponse { piece: chunk })
 }
 
@@ -203,10 +200,10 @@ pub fn chunk(node: &Node, request: &v1::FetchBundleRequest) -> Result<v1::FetchB
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn activations(
-    node: &Node,
+    ctx: &BundleContext,
     request: &v1::FetchActivationsRequest,
 ) -> Result<v1::FetchActivationsResponse, Refusal> {
-    let mut known = bundle::all(node)?;
+    let mut known = bundle::all(ctx)?;
     known.retain(|known| known.row.activated.is_some());
     let (mut activations, mut after) = (Vec::new(), request.after.clone());
     while let Some(next) = known.iter().find(|k| k.row.previous.is_some_and(|p| p.0 == after.as_slice())) {
@@ -223,10 +220,10 @@ pub fn activations(
 }
 
 /// Asks a peer which bundles became active after this node's, and activates them here.
-pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
-    let _once = node.bundles.catch_up_lock().await;
+pub async fn catch_up(ctx: &Arc<BundleContext>, peer: &NodeName) {
+    let _once = ctx.proposals.catch_up_lock().await;
     for _ in 0..ROUNDS_MAX {
-        match fetch_and_activate(node, peer).await {
+        match fetch_and_activate(ctx, peer).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(refusal) => {
@@ -238,53 +235,53 @@ pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
 }
 
 /// Activates the bundles in one response. Returns whether the peer has no more.
-async fn fetch_and_activate(node: &Arc<Node>, peer: &NodeName) -> Result<bool, Refusal> {
-    let request = v1::FetchActivationsRequest { after: node.bundle().digest().0.to_vec() };
-    let response = node.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
+async fn fetch_and_activate(ctx: &Arc<BundleContext>, peer: &NodeName) -> Result<bool, Refusal> {
+    let request = v1::FetchActivationsRequest { after: ctx.bundle().digest().0.to_vec() };
+    let response = ctx.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
     let last = response.activations.is_empty();
     for activation in response.activations {
         let digest = Digest::from_slice(&activation.digest).ok_or(Reason::ProtocolViolation)?;
-        let bytes = match bundle::bytes(node, &digest) {
+        let bytes = match bundle::bytes(ctx, &digest) {
             Ok(bytes) => bytes,
-            Err(_) => fetch(node, peer, digest).await?,
+            Err(_) => fetch(ctx, peer, digest).await?,
         };
         let certificate = wire::bundle_certificate_in(activation.certificate);
-        propose::activate_certified(node, &bytes, &certificate).await?;
+        propose::activate_certified(ctx, &bytes, &certificate).await?;
     }
     Ok(last)
 }
 
 /// Catches up with all reachable peers.
-pub async fn catch_up_with_all(node: &Arc<Node>) {
-    for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
-        catch_up(node, &peer).await;
+pub async fn catch_up_with_all(ctx: &Arc<BundleContext>) {
+    for peer in ctx.peers.by_reachability().into_iter().filter(|peer| ctx.peers.status(peer).reachable) {
+        catch_up(ctx, &peer).await;
     }
 }
 
 /// Sends reachable peers the open and vetoed bundles that they have not acknowledged since this node started. Collects
 /// votes for bundles with no time lock remaining.
-pub fn gossip_bundles(node: &Arc<Node>) {
-    let known = match bundle::all(node) {
+pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
+    let known = match bundle::all(ctx) {
         Ok(known) => known,
         Err(refusal) => return tracing::warn!(%refusal, "cannot announce bundles to peers"),
     };
     // A veto matters only until another bundle becomes active. A machine that joined later could not verify it.
-    let active = node.bundle().digest();
+    let active = ctx.bundle().digest();
     let is_vetoed = |k: &KnownBundle| k.state == BundleState::Vetoed && k.row.previous == Some(active);
     for known in known.into_iter().filter(|k| k.state.is_open() || is_vetoed(k)) {
-        let (node, name) = (node.clone(), known.row.bundle);
+        let (ctx, name) = (ctx.clone(), known.row.bundle);
         tokio::spawn(async move {
             if known.state == BundleState::Ready {
-                if let Err(refusal) = vote::collect(&node, name).await {
+                if let Err(refusal) = vote::collect(&ctx, name).await {
                     tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
                 }
                 return;
             }
-            for peer in node.peers.by_reachability() {
-                if node.peers.status(&peer).reachable && !node.bundles.has_acknowledged(known.announced_state(), &peer)
+            for peer in ctx.peers.by_reachability() {
+                if ctx.peers.status(&peer).reachable && !ctx.proposals.has_acknowledged(known.announced_state(), &peer)
                 {
                     // A failure has been logged; the next round tries again.
-                    let _ = announce_to(&node, &known, &peer, &VoteQuery::default()).await;
+                    let _ = announce_to(&ctx, &known, &peer, &VoteQuery::default()).await;
                 }
             }
         });
@@ -296,14 +293,17 @@ pub fn gossip_bundles(node: &Arc<Node>) {
 ///
 /// # Errors
 /// Those of the operation; `BUNDLE_MISMATCH` when the nodes' bundles still differ.
-pub async fn retry_on_new_bundle<T, Doing>(node: &Arc<Node>, operation: impl Fn() -> Doing) -> Result<T, Refusal>
+pub async fn retry_on_new_bundle<T, Doing>(
+    ctx: &Arc<BundleContext>,
+    operation: impl Fn() -> Doing,
+) -> Result<T, Refusal>
 where
     Doing: Future<Output = Result<T, Refusal>>,
 {
     for _ in 0..RETRIES_MAX {
         match operation().await {
             Err(refusal) if refusal.reason == Reason::BundleMismatch => {
-                catch_up_with_all(node).await;
+                catch_up_with_all(ctx).await;
                 // If the peers are behind instead, they catch up with this node meanwhile.
                 tokio::time::sleep(RETRY_PAUSE).await;
             }

@@ -1,10 +1,9 @@
 //! Bundles that change cluster membership. Adds local checks to the rules of `tally_domain::quorum`, and updates the
 //! running node's connections and peer state to the new roster.
 
-use crate::bundle::{consents, editions, propose};
-use crate::disk::commit;
+use crate::features::bundle::{BundleContext, consents, editions, propose};
 use crate::net::links::Peers;
-use crate::node::Node;
+use crate::state::disk::commit;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
@@ -36,7 +35,7 @@ pub fn refused(detail: impl Into<String>) -> Refusal {
 /// # Errors
 /// `BUNDLE_EDITION`, `BUNDLE_ROSTER`, `NODE_HOLDS_KEYS`.
 pub fn check(
-    node: &Node,
+    ctx: &BundleContext,
     active: &Bundle,
     next: &Bundle,
     change: &RosterChange,
@@ -45,15 +44,15 @@ pub fn check(
     if change.is_empty() {
         return Ok(());
     }
-    editions::check_remaining_nodes(node, active, without)?;
-    Peers::dial(node.name(), next.roster(), &node.tls)
+    editions::check_remaining_nodes(ctx, active, without)?;
+    Peers::dial(ctx.name(), next.roster(), &ctx.tls)
         .map_err(|error| refused(format!("a node address is invalid: {error}")))?;
-    let own = next.roster().node(node.name()).filter(|own| change.altered.contains(&own.name));
-    if let Some(Err(fault)) = own.map(|own| node.tls.check(next.roster(), own)) {
+    let own = next.roster().node(ctx.name()).filter(|own| change.altered.contains(&own.name));
+    if let Some(Err(fault)) = own.map(|own| ctx.tls.check(next.roster(), own)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
-        return Err(refused(format!("{} still uses a TLS certificate for another key or address", node.name())));
+        return Err(refused(format!("{} still uses a TLS certificate for another key or address", ctx.name())));
     }
-    let lost = lost_keys(node, active.roster(), next.roster());
+    let lost = lost_keys(ctx, active.roster(), next.roster());
     if lost.is_empty() {
         return Ok(());
     }
@@ -64,15 +63,19 @@ pub fn check(
 
 /// Returns the active keys that would lose their home node or fall below their threshold, unless the bundle declares
 /// them lost. Replacing a node loses no keys: it keeps its name, and recovers them by repair or from backups.
-fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
+fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyName> {
     let is_removed = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
     let without_home =
-        node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
+        ctx.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
     let signs = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
-    let below_threshold = node.keys.all().into_iter().filter(|held| {
+    let below_threshold = ctx.keys.all().into_iter().filter(|held| {
         let (key, holders) = (&held.record.name, &held.record.participants);
         let has_share = |holder: &NodeName| {
-            let state = if holder == node.name() { node.shares.own(key) } else { node.shares.of_peer(holder, key) };
+            let state = if holder == ctx.name() {
+                ctx.shares.health().own(key)
+            } else {
+                ctx.shares.health().of_peer(holder, key)
+            };
             before.node(holder).is_some_and(|old| after.has_machine(old)) && state.is_none_or(|state| !state.is_lost())
         };
         let left = holders.iter().filter(|holder| signs(after, holder) && has_share(holder)).count();
@@ -83,7 +86,7 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
     let all =
         without_home.map(|held| held.record.name.clone()).chain(below_threshold.map(|held| held.record.name.clone()));
     let is_declared_lost = |key: &KeyName| after.earlier.iter().any(|earlier| earlier.keys_lost.contains(key));
-    all.filter(|key| node.retirements.get(key).is_none() && !is_declared_lost(key)).collect()
+    all.filter(|key| ctx.retirements.get(key).is_none() && !is_declared_lost(key)).collect()
 }
 
 /// Commits the write batch `batch`, which activates a bundle with a membership change. The same batch discards the boot
@@ -92,38 +95,42 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
 /// # Errors
 /// `BUNDLE_ROSTER`, `STORAGE`.
 pub async fn activate(
-    node: &Node,
+    ctx: &BundleContext,
     next: Arc<Bundle>,
     change: &RosterChange,
     mut batch: WriteBatch,
 ) -> Result<(), Refusal> {
-    if change.removed.contains(node.name()) {
+    if change.removed.contains(ctx.name()) {
         tracing::error!("this machine has been removed from the cluster; stop it");
         return Err(refused("this machine has been removed from the cluster"));
     }
-    let active = node.bundle();
-    let channels = Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(error.to_string()))?;
+    let active = ctx.bundle();
+    let channels = Peers::dial(ctx.name(), next.roster(), &ctx.tls).map_err(|error| refused(error.to_string()))?;
     // Consume the consents before the commit, or a crash would leave them available for a second change. Activation by
     // quorum certificate needs no consent.
-    consents::consume(node, active.roster(), next.roster());
+    consents::consume(ctx, active.roster(), next.roster());
     // Hold these locks until the new roster is active, so that no late heartbeat from an old machine is stored after
     // this write batch.
     let mut heartbeat_guards = Vec::new();
     for peer in &change.removed {
-        heartbeat_guards.push(node.peers.last_heartbeat(peer)?.lock_owned().await);
-        let (size, root) = node.store.peer_head(peer)?.map_or((0, Digest([0; 32])), |head| (head.size, head.root));
+        heartbeat_guards.push(ctx.peers.last_heartbeat(peer)?.lock_owned().await);
+        let (size, root) = ctx.store.peer_head(peer)?.map_or((0, Digest([0; 32])), |head| (head.size, head.root));
         batch
             .log_entries
-            .insert(0, node.log_entry(EventBody::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
+            .insert(0, ctx.log_entry(EventBody::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
         batch.writes.push(Write::AcceptPeer { node: peer.clone() });
-        node.fences.forget(peer);
+        ctx.fences.forget(peer);
     }
-    commit(node, batch).await?;
-    node.bundles.swap(next.clone());
-    node.peers.replace_channels(channels, &change.removed);
-    node.fences.set_nodes(next.roster().nodes.len());
+    commit(ctx, batch).await?;
+    ctx.set_bundle(next.clone());
+    ctx.peers.replace_channels(channels, &change.removed);
+    ctx.fences.set_nodes(next.roster().nodes.len());
     for peer in &change.removed {
-        node.forget_machine(peer);
+        // The reports and acknowledgements came from the old machine.
+        ctx.vouchers.forget(peer);
+        ctx.freeze.announcements().forget(peer);
+        ctx.hsm_keys.forget(peer);
+        ctx.shares.health().forget(peer);
     }
     drop(heartbeat_guards);
     tracing::warn!(gone = ?change.removed, come = ?change.added, altered = ?change.altered, "the cluster membership has changed");

@@ -1,13 +1,10 @@
 //! Proposes and activates bundles for clients. Also contains each node's local steps: storing a proposed bundle, and
 //! activating it once a quorum has voted.
 
-use crate::bundle;
-use crate::bundle::editions;
-use crate::bundle::gossip;
-use crate::bundle::vote::{NODE_SEPARATOR, collect};
-use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, membership};
-use crate::disk::commit;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::bundle::vote::{NODE_SEPARATOR, collect};
+use crate::features::bundle::{self, BUNDLE_MAX_BYTES, BundleContext, BundleState, editions, gossip, membership};
+use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
@@ -27,13 +24,13 @@ const DETAIL_MAX_CHARS: usize = 1_000;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn propose(node: &Arc<Node>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
-    let name = store_proposal(node, bytes, true).await?;
-    let acks = gossip::announce_to_all(node, name).await?;
+pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
+    let name = store_proposal(ctx, bytes, true).await?;
+    let acks = gossip::announce_to_all(ctx, name).await?;
     let mut response = v1::ProposeResponse { told: Some(acks), ..Default::default() };
-    if bundle::find(node, name)?.is_some_and(|known| known.state == BundleState::Ready) {
+    if bundle::find(ctx, name)?.is_some_and(|known| known.state == BundleState::Ready) {
         // Without a quorum now, the nodes collect votes again in the background.
-        if let Err(refusal) = collect(node, name).await {
+        if let Err(refusal) = collect(ctx, name).await {
             tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
             if let Some(&Cause::TooFew { needed, available }) = refusal.cause.as_deref() {
                 [response.votes_needed, response.votes] = [needed, available].map(|n| n.try_into().unwrap_or_default());
@@ -43,7 +40,7 @@ pub async fn propose(node: &Arc<Node>, bytes: &[u8]) -> Result<v1::ProposeRespon
             refusal.reason.as_str().clone_into(&mut response.reason);
         }
     }
-    response.proposal = Some(proposal(node, name)?);
+    response.proposal = Some(proposal(ctx, name)?);
     Ok(response)
 }
 
@@ -51,12 +48,12 @@ pub async fn propose(node: &Arc<Node>, bytes: &[u8]) -> Result<v1::ProposeRespon
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`; `PARTICIPANTS` when fewer than a quorum vote.
-pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResponse, Refusal> {
-    let known = bundle::of_version(node, version)?;
+pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::ActivateResponse, Refusal> {
+    let known = bundle::of_version(ctx, version)?;
     if known.state != BundleState::Active {
-        collect(node, known.row.bundle).await?;
+        collect(ctx, known.row.bundle).await?;
     }
-    Ok(v1::ActivateResponse { proposal: Some(proposal(node, known.row.bundle)?) })
+    Ok(v1::ActivateResponse { proposal: Some(proposal(ctx, known.row.bundle)?) })
 }
 
 /// Stores a valid successor of the active bundle, with the earliest time at which this node votes for it.
@@ -64,50 +61,50 @@ pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResp
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`,
 /// `BUNDLE_CHAIN`, `BUNDLE_ROSTER`, `STORAGE`.
-pub async fn store_from_peer(node: &Arc<Node>, bytes: &[u8]) -> Result<BundleName, Refusal> {
-    store_proposal(node, bytes, false).await
+pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<BundleName, Refusal> {
+    store_proposal(ctx, bytes, false).await
 }
 
 /// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is
 /// rejected. One from a peer is stored, but gets no vote until all nodes support it.
-async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
+async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
     }
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let name = BundleName { version: signed.header().version, digest: signed.digest() };
-    let _learning = node.bundles.write_lock().await;
-    if bundle::find(node, name)?.is_some() {
+    let _lock = ctx.proposals.write_lock().await;
+    if bundle::find(ctx, name)?.is_some() {
         return Ok(name);
     }
-    let active = node.bundle();
+    let active = ctx.bundle();
     if active.header().validity.is_none() {
         let detail = "the active bundle was loaded from a directory and cannot have a successor; start the cluster \
              with a signed bundle";
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
-    let opened = match opened(node, signed, &active).await {
-        Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(node, bytes, name, forked).await),
+    let opened = match opened(ctx, signed, &active).await {
+        Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(ctx, bytes, name, forked).await),
         opened => opened?,
     };
     opened.check_time(now()).map_err(|e| refusal(&e))?;
     let change = membership::change(&active, &opened)?;
     if proposed {
-        editions::check(node, &active, &opened, &bundle::consents::declared_gone(node, active.roster()))?;
-        membership::check(node, &active, &opened, &change, &change.removed)?;
+        editions::check(ctx, &active, &opened, &bundle::consents::declared_gone(ctx, active.roster()))?;
+        membership::check(ctx, &active, &opened, &change, &change.removed)?;
     }
     let changes = changes(&active, &opened);
     let is_restrictive =
-        is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(node, &active));
+        is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(ctx, &active));
     let at = now();
     // A membership change needs the operators' consent instead of a time lock.
-    let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(node, &active)) };
+    let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(ctx, &active)) };
     let (envelope, previous) = (bytes.to_vec(), active.digest());
-    let entry = node
-        .log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
+    let entry =
+        ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
     let write = BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, due };
-    match commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
-        Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(node, bytes, name, forked).await),
+    match commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
+        Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(ctx, bytes, name, forked).await),
         outcome => {
             tracing::warn!(bundle = %name, tightens = is_restrictive, due = due.0, "a new policy bundle was proposed");
             outcome.map(|()| name)
@@ -117,8 +114,8 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
 
 /// The time lock for a permissive change on this node. Only a development configuration can shorten the active bundle's
 /// delay.
-fn delay_ms(node: &Node, active: &Bundle) -> u64 {
-    let max = node.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
+fn delay_ms(ctx: &BundleContext, active: &Bundle) -> u64 {
+    let max = ctx.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
     let delay = active.header().time_lock_ms;
     max.map_or(delay, |max| delay.min(max.ms))
 }
@@ -126,33 +123,33 @@ fn delay_ms(node: &Node, active: &Bundle) -> u64 {
 /// Opens a bundle and checks that the active one's admins have signed it as the successor. Its validity period is not
 /// checked. Loading a bundle checks every rule, so it runs on a blocking thread, and once for each bundle.
 pub(super) async fn opened(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     signed: SignedBundle,
     active: &Arc<Bundle>,
 ) -> Result<Arc<Bundle>, Refusal> {
     let envelope = Digest::of(&signed.to_bytes());
-    if let Some(known) = node.bundles.successor(envelope) {
+    if let Some(known) = ctx.proposals.successor(ctx.bundle().digest(), envelope) {
         return Ok(known);
     }
     let after = active.clone();
     let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&after), now()));
     let opened = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
     let opened = Arc::new(opened);
-    node.bundles.cache_successor(active.digest(), envelope, opened.clone());
+    ctx.proposals.cache_successor(active.digest(), envelope, opened.clone());
     Ok(opened)
 }
 
 /// Logs a fork, once, as evidence: the admins have signed two bundles with one version number.
-async fn log_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
-    if node.bundles.is_new_fork(name.digest) {
+async fn log_fork(ctx: &Arc<BundleContext>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
+    if ctx.proposals.is_new_fork(name.digest) {
         tracing::error!(bundle = %name, "the admins have signed two different bundles with this version");
-        let entry = node.log_entry(EventBody::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
-        if let Err(storage) = commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![entry] }).await {
+        let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
+        if let Err(storage) = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![entry] }).await {
             return storage;
         }
     }
     let refusal = refusal.with("version", name.version.to_string()).with("theirs", name.digest.to_string());
-    match bundle::of_version(node, name.version) {
+    match bundle::of_version(ctx, name.version) {
         Ok(ours) => refusal.with("ours", ours.row.bundle.digest.to_string()),
         Err(_) => refusal,
     }
@@ -164,17 +161,17 @@ async fn log_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Ref
 /// `PROTOCOL_VIOLATION` when the certificate or the bundle is invalid; `BUNDLE_CHAIN` when the bundle's predecessor is
 /// not the active one; `STORAGE`.
 pub async fn activate_certified(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     bytes: &[u8],
     certificate: &BundleCertificate,
 ) -> Result<bool, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
-    let _learning = node.bundles.write_lock().await;
-    let active = node.bundle();
+    let _lock = ctx.proposals.write_lock().await;
+    let active = ctx.bundle();
     // Try earlier rosters too. An already active bundle may have replaced the voters that certified it.
     let vote = active.roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
     let (name, previous) = (vote.bundle, active.digest());
-    if bundle::find(node, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
+    if bundle::find(ctx, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
         return Ok(false);
     }
     if vote.previous != previous {
@@ -182,7 +179,7 @@ pub async fn activate_certified(
     }
     certificate.verify(active.roster()).map_err(|_| bad())?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|_| bad())?;
-    let next = opened(node, signed, &active).await.map_err(|_| bad())?;
+    let next = opened(ctx, signed, &active).await.map_err(|_| bad())?;
     if (next.version(), next.digest()) != (name.version, name.digest) {
         return Err(bad());
     }
@@ -190,10 +187,9 @@ pub async fn activate_certified(
     if !change.removed.is_subset(&vote.excluded) {
         return Err(bad());
     }
-    let seen = bundle::find(node, name)?.is_some();
+    let seen = bundle::find(ctx, name)?.is_some();
     let envelope = if seen { Vec::new() } else { bytes.to_vec() };
-    let entry =
-        node.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
+    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
     let write = BundleWrite::Activate {
         bundle: name,
         previous,
@@ -203,12 +199,12 @@ pub async fn activate_certified(
     };
     let batch = WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] };
     if change.is_empty() {
-        commit(node, batch).await?;
-        node.bundles.swap(next);
+        commit(ctx, batch).await?;
+        ctx.set_bundle(next);
     } else {
         // Run in a separate task, because disk and memory must agree even if the caller disconnects.
-        let node = node.clone();
-        let work = tokio::spawn(async move { membership::activate(&node, next, &change, batch).await });
+        let ctx = ctx.clone();
+        let work = tokio::spawn(async move { membership::activate(&ctx, next, &change, batch).await });
         work.await.map_err(|_| Reason::Bug)??;
     }
     tracing::warn!(bundle = %name, "a new policy bundle is active");
@@ -219,19 +215,19 @@ pub async fn activate_certified(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
-pub async fn store_veto(node: &Arc<Node>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
+pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
     let (by, veto) =
-        tally_domain::activation::BundleVeto::verify(&statement, node.bundle().roster()).map_err(|_| bad())?;
+        tally_domain::activation::BundleVeto::verify(&statement, ctx.bundle().roster()).map_err(|_| bad())?;
     if veto.bundle != name {
         return Err(bad());
     }
-    let _learning = node.bundles.write_lock().await;
-    if bundle::find(node, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {
+    let _lock = ctx.proposals.write_lock().await;
+    if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {
         return Ok(false);
     }
     let vetoed = SignedVeto { by, veto, message: statement };
-    commit(node, vetoed.batch(&node.boot, now())).await?;
+    commit(ctx, vetoed.batch(&ctx.boot, now())).await?;
     tracing::warn!(bundle = %name, by = %vetoed.by, "the bundle is vetoed");
     Ok(true)
 }
@@ -240,9 +236,9 @@ pub async fn store_veto(node: &Arc<Node>, name: BundleName, statement: SignedMes
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub fn proposal(node: &Node, name: BundleName) -> Result<v1::Proposal, Refusal> {
-    let known = bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?;
-    Ok(bundle::encode::proposal_out(node, &known))
+pub fn proposal(ctx: &BundleContext, name: BundleName) -> Result<v1::Proposal, Refusal> {
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
+    Ok(bundle::encode::proposal_out(ctx, &known))
 }
 
 /// The error for a bundle that fails to load or verify.

@@ -1,11 +1,11 @@
 //! Simulates a policy decision before a request is made, afterwards, or under a draft bundle. Consumes no request ID
 //! and no limit budget.
 
-use crate::bundle;
-use crate::bundle::propose::refusal;
-use crate::limits;
-use crate::node::{Node, now};
-use crate::request::content;
+use crate::clock::now;
+use crate::features::bundle::propose::refusal;
+use crate::features::bundle::{self, BundleContext};
+use crate::pipeline::limits;
+use crate::pipeline::request::content;
 use std::sync::Arc;
 use tally_audit::event::BucketSnapshot;
 use tally_domain::key::end::KeyRetirement;
@@ -30,13 +30,13 @@ pub enum DetailLevel {
 ///
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `PARAMETER_RANGE` when it is for another cluster.
-pub fn load_draft(node: &Node, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
+pub fn load_draft(ctx: &BundleContext, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
     if bytes.len() > bundle::BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", bundle::BUNDLE_MAX_BYTES.to_string()));
     }
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let bundle = signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|e| refusal(&e))?;
-    check_cluster(&bundle.header().cluster, &node.boot.cluster)?;
+    check_cluster(&bundle.header().cluster, &ctx.boot.cluster)?;
     Ok(Arc::new(bundle.without_validity()))
 }
 
@@ -57,16 +57,16 @@ fn check_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
 /// # Errors
 /// `MALFORMED` for an invalid intent, `PARAMETER_RANGE` when it cannot be simulated.
 pub fn simulate(
-    node: &Node,
+    ctx: &BundleContext,
     intent: &Intent,
     bundle: &Bundle,
     detail_level: DetailLevel,
     is_visible: impl Fn(&NamedBucket) -> bool,
 ) -> Result<v1::Judgement, Refusal> {
     let at = now();
-    let evaluation = evaluation(node, intent, ApprovalInput::None, bundle, at);
+    let evaluation = evaluation(ctx, intent, ApprovalInput::None, bundle, at);
     let evaluation =
-        evaluation.and_then(|evaluation| check_freezes(node, intent, evaluation.as_ref()).map(|()| evaluation));
+        evaluation.and_then(|evaluation| check_freezes(ctx, intent, evaluation.as_ref()).map(|()| evaluation));
     let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
     let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
     match evaluation {
@@ -76,7 +76,7 @@ pub fn simulate(
                 let named = evaluation.buckets.iter().find(|named| named.bucket == charge.bucket);
                 named.is_some_and(&is_visible)
             });
-            let buckets = limits::usage::with_available_times(node, &evaluation.claimant, &counted, at);
+            let buckets = limits::usage::with_available_times(ctx, &evaluation.claimant, &counted, at);
             let uncounted = uncounted.iter().map(|charge| charge.limit.to_string()).collect();
             Ok(v1::Judgement { uncounted, ..evaluation_out(bundle, &evaluation, Some(&buckets), detail_level) })
         }
@@ -100,8 +100,8 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
 
 /// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after a
 /// permit for key creation.
-fn check_freezes(node: &Node, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
-    let known = node.freezes.ledger();
+fn check_freezes(ctx: &BundleContext, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
+    let known = ctx.freezes.ledger();
     match intent.action {
         Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
         Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
@@ -123,15 +123,15 @@ fn check_freezes(node: &Node, intent: &Intent, evaluation: Option<&Evaluation>) 
 /// # Errors
 /// As [`simulate`].
 pub fn evaluation(
-    node: &Node,
+    ctx: &BundleContext,
     intent: &Intent,
     approvals: ApprovalInput<'_>,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Option<Evaluation>, Refusal> {
-    let with_content = content::attached(node, intent, &intent.client)?;
+    let with_content = content::attached(ctx, intent, &intent.client)?;
     let intent = with_content.as_ref().unwrap_or(intent);
-    node.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
+    ctx.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
 }
 
 /// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a

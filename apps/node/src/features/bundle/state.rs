@@ -1,6 +1,6 @@
-//! The active policy bundle, and which peers have acknowledged the proposed ones.
+//! Caches proposed policy bundles, and tracks which peers have acknowledged them.
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 use tally_domain::{Digest, NodeName};
@@ -10,9 +10,9 @@ use tally_policy::Bundle;
 /// seconds, and few compete.
 const SUCCESSORS_MAX: usize = 4;
 
-/// The active bundle and the in-memory state of proposed ones.
-pub struct Bundles {
-    active: RwLock<Arc<Bundle>>,
+/// The in-memory state of proposed bundles.
+#[derive(Default)]
+pub struct Proposals {
     /// The last bundles that were verified as successors of the active one. Seeing, voting for and activating a bundle
     /// each need it, soon after each other.
     successor: Mutex<VecDeque<Successor>>,
@@ -43,34 +43,10 @@ pub struct AnnouncedState {
     pub vetoes: usize,
 }
 
-impl Bundles {
-    /// Starts with the active bundle.
-    pub fn new(active: Arc<Bundle>) -> Self {
-        Self {
-            active: RwLock::new(active),
-            successor: Mutex::default(),
-            acknowledged: Mutex::default(),
-            forks: Mutex::default(),
-            write_lock: tokio::sync::Mutex::default(),
-            catch_up_lock: tokio::sync::Mutex::default(),
-        }
-    }
-
-    /// The active bundle. A caller that decides by it must check again, in the transaction that stores the decision,
-    /// that it is still active.
-    pub fn active(&self) -> Arc<Bundle> {
-        self.active.read().clone()
-    }
-
-    /// Makes another bundle the active one, after that is durable.
-    pub fn swap(&self, bundle: Arc<Bundle>) {
-        *self.active.write() = bundle;
-    }
-
-    /// The bundle in this envelope, if it was already verified as a successor of the active one. Its validity period
+impl Proposals {
+    /// The bundle in this envelope, if it was already verified as a successor of `predecessor`. Its validity period
     /// was not checked.
-    pub fn successor(&self, envelope: Digest) -> Option<Arc<Bundle>> {
-        let predecessor = self.active().digest();
+    pub fn successor(&self, predecessor: Digest, envelope: Digest) -> Option<Arc<Bundle>> {
         let cache = self.successor.lock();
         cache.iter().find(|f| (f.predecessor, f.envelope) == (predecessor, envelope)).map(|f| f.bundle.clone())
     }

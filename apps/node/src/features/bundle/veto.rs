@@ -1,8 +1,8 @@
 //! Vetoes bundles for clients. A single node vetoes immediately, and then announces the veto to its peers.
 
-use crate::bundle::propose::proposal;
-use crate::bundle::{self, BundleState, gossip};
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::bundle::propose::proposal;
+use crate::features::bundle::{self, BundleContext, BundleState, gossip};
 use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
@@ -19,41 +19,41 @@ use tally_signer::veto::admit_veto;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn veto(call: Call) -> Result<v1::VetoResponse, Refusal> {
-    let node = call.node.clone();
-    let (vetoed, rule) = pipeline::run(call.verify(Action::VetoPolicy).await?, admit).await?;
-    let acks = gossip::announce_to_all(&node, vetoed).await?;
-    Ok(v1::VetoResponse { proposal: Some(proposal(&node, vetoed)?), rule, told: Some(acks) })
+pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoResponse, Refusal> {
+    let (vetoed, rule) = pipeline::run(&ctx, call.verify(Action::VetoPolicy).await?, admit).await?;
+    let acks = gossip::announce_to_all(&ctx, vetoed).await?;
+    Ok(v1::VetoResponse { proposal: Some(proposal(&ctx, vetoed)?), rule, told: Some(acks) })
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
-    let permit = admit_veto(opened, node.name(), &node.bundle(), now())?;
-    check_may_veto(node, permit.operation().bundle, &permit.intent().client)?;
+fn admit(ctx: &BundleContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
+    let permit = admit_veto(opened, ctx.name(), &ctx.bundle(), now())?;
+    check_may_veto(ctx, permit.operation().bundle, &permit.intent().client)?;
     Ok((permit, Veto))
 }
 
 struct Veto;
 
 impl Work for Veto {
+    type Context = BundleContext;
     type Operation = VetoSpec;
     type Response = (BundleName, String);
 
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
-    fn repeat(_: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &BundleContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<BundleContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let rule = started.rule().to_owned();
-        let vetoed = started.veto(&node.boot, now());
-        let _learning = node.bundles.write_lock().await;
-        running.complete(vetoed.batch(&node.boot, now()), vetoed.message.encode_to_vec()).await?;
+        let vetoed = started.veto(&ctx.boot, now());
+        let _lock = ctx.proposals.write_lock().await;
+        running.complete(vetoed.batch(&ctx.boot, now()), vetoed.message.encode_to_vec()).await?;
         tracing::warn!(bundle = %vetoed.veto.bundle, "a client has vetoed the bundle");
         Ok((vetoed.veto.bundle, rule))
     }
@@ -62,12 +62,12 @@ impl Work for Veto {
 /// Checks that a client may veto a bundle. The node must know the bundle, or a typo could look like a successful veto.
 /// The bundle must not be active or replaced yet. A client cannot veto a bundle that only removes its own rights,
 /// because its keys may have been stolen.
-fn check_may_veto(node: &Node, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
-    match bundle::of_version(node, name.version)? {
+fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
+    match bundle::of_version(ctx, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
         known if known.state.is_open() || known.state == BundleState::Vetoed => {
-            let next = bundle::load_stored(node, &name.digest)?;
-            if !revokes_only_from(&changes(&node.bundle(), &next), client) {
+            let next = bundle::load_stored(ctx, &name.digest)?;
+            if !revokes_only_from(&changes(&ctx.bundle(), &next), client) {
                 return Ok(());
             }
             let detail = "the bundle only removes rights from the requesting client; another client must veto it";

@@ -5,9 +5,11 @@
 //! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
 //! waiting for a lost node can be certified without it, once the operators have declared it gone.
 
-use crate::bundle::{self, BundleState, KnownBundle, consents, editions, gossip, membership, propose};
-use crate::disk::commit;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::bundle::{
+    self, BundleContext, BundleState, KnownBundle, consents, editions, gossip, membership, propose,
+};
+use crate::state::disk::commit;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,10 +59,10 @@ pub type VoteReply = Result<Option<SignedMessage>, Refusal>;
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`, `BUNDLE_EDITION`, `NODE_NOT_ACCEPTED`,
 /// `NODE_ALIVE`, `NODE_HOLDS_KEYS`, and as [`propose::learn`].
-pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> VoteReply {
-    let _learning = node.bundles.write_lock().await;
-    let active = node.bundle();
-    let known = bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?;
+pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
+    let _lock = ctx.proposals.write_lock().await;
+    let active = ctx.bundle();
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
     match known.row.vote.as_deref() {
         // Repeat the vote even if the bundle is active by now: the asking node may not know that.
         Some(voted) if known.row.previous != Some(active.digest()) => {
@@ -69,30 +71,30 @@ pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Vot
         Some(_) => {}
         None => may_vote(&known)?,
     }
-    let next = successor(node, name, &active).await?;
+    let next = successor(ctx, name, &active).await?;
     let change = membership::change(&active, &next)?;
     let without = &change.removed | &query.without;
     if without != change.removed {
-        node.check_not_fenced()?;
-        editions::check_remaining_nodes(node, &active, &without)?;
-        (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))?;
+        ctx.check_not_fenced()?;
+        editions::check_remaining_nodes(ctx, &active, &without)?;
+        (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))?;
     }
     let vote =
-        BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
-    let statement = vote.sign(node.boot.key(), node.boot.cert());
+        BundleVote { cluster: ctx.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
+    let statement = vote.sign(ctx.boot.key(), ctx.boot.cert());
     // The choice of bundle is already durable, and does not depend on which nodes are excluded.
     if known.row.vote.is_some() {
         return Ok(Some(statement));
     }
     // Check again, because the active bundle or the time may have changed since the bundle was stored.
     next.check_time(now()).map_err(|e| propose::refusal(&e))?;
-    editions::check(node, &active, &next, &vote.excluded)?;
+    editions::check(ctx, &active, &next, &vote.excluded)?;
     if known.vetoes.iter().any(|veto| !change.removed.contains(&veto.by)) {
         return Err(Reason::BundleVetoed.into());
     }
     if !change.is_empty() {
-        check_competing(node, name, &active, query.stage).await?;
-        check_willing(node, &active, &next, &change, &vote.excluded, query.stage)?;
+        check_competing(ctx, name, &active, query.stage).await?;
+        check_willing(ctx, &active, &next, &change, &vote.excluded, query.stage)?;
         if matches!(query.stage, Stage::Polling | Stage::Confirming) {
             return Ok(None);
         }
@@ -104,14 +106,14 @@ pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Vot
         message: statement.encode_to_vec(),
         removed_nodes: unseated,
     };
-    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
-    commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
+    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
+    commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
     Ok(Some(statement))
 }
 
-async fn successor(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
-    let signed = SignedBundle::from_bytes(&bundle::bytes(node, &name.digest)?).map_err(|_| Reason::Tampered)?;
-    propose::opened(node, signed, active).await
+async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
+    let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(|_| Reason::Tampered)?;
+    propose::opened(ctx, signed, active).await
 }
 
 fn may_vote(known: &KnownBundle) -> Result<(), Refusal> {
@@ -129,38 +131,38 @@ fn may_vote(known: &KnownBundle) -> Result<(), Refusal> {
 }
 
 fn check_willing(
-    node: &Node,
+    ctx: &BundleContext,
     active: &Bundle,
     next: &Bundle,
     change: &RosterChange,
     without: &BTreeSet<NodeName>,
     stage: Stage,
 ) -> Result<(), Refusal> {
-    if change.removed.contains(node.name()) {
+    if change.removed.contains(ctx.name()) {
         return Err(membership::refused("this machine cannot vote on its own removal"));
     }
-    node.check_not_fenced()?;
+    ctx.check_not_fenced()?;
     // A machine still in state sync does not count as a remaining node with full state. The change could also remove
     // its sync sources.
-    node.state_sync.check_finished()?;
-    membership::check(node, active, next, change, without)?;
+    ctx.state_sync.check_finished()?;
+    membership::check(ctx, active, next, change, without)?;
     let lost_since = match stage {
         Stage::Polling | Stage::FirstVote => BTreeSet::new(),
         Stage::Confirming | Stage::Voting => without - &change.removed,
     };
-    consents::check(node, active.roster(), next.roster(), &lost_since)?;
-    change.removed.iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))
+    consents::check(ctx, active.roster(), next.roster(), &lost_since)?;
+    change.removed.iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))
 }
 
 /// Of two competing membership changes, the higher version wins unless the other already has a vote. So all nodes
 /// choose alike, and admins can correct a change by signing another.
 async fn check_competing(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     name: BundleName,
     active: &Arc<Bundle>,
     stage: Stage,
 ) -> Result<(), Refusal> {
-    for rival in bundle::all(node)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
+    for rival in bundle::all(ctx)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
         if rival.row.vote.is_some() {
             return Err(membership::refused(format!(
@@ -171,7 +173,7 @@ async fn check_competing(
             && version > name.version
             && rival.state == BundleState::Ready
         {
-            let other = successor(node, rival.row.bundle, active).await?;
+            let other = successor(ctx, rival.row.bundle, active).await?;
             if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
                 return Err(membership::refused(format!(
                     "version {version} changes nodes too, and the higher number wins"
@@ -186,39 +188,39 @@ async fn check_competing(
 ///
 /// # Errors
 /// As [`reply`]; `PARTICIPANTS`, with the nodes that it `waits_for`.
-pub async fn collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
-    let outcome = try_collect(node, name).await;
+pub async fn collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), Refusal> {
+    let outcome = try_collect(ctx, name).await;
     // Another node may have been faster.
-    match bundle::find(node, name)?.map(|known| known.state) {
+    match bundle::find(ctx, name)?.map(|known| known.state) {
         Some(BundleState::Active) => Ok(()),
         _ => outcome,
     }
 }
 
-async fn try_collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
-    let active = node.bundle();
-    let known = bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?;
+async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), Refusal> {
+    let active = ctx.bundle();
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
     if known.row.vote.is_none() || known.row.previous != Some(active.digest()) {
         may_vote(&known)?;
     }
-    let change = RosterChange::between(active.roster(), successor(node, name, &active).await?.roster());
+    let change = RosterChange::between(active.roster(), successor(ctx, name, &active).await?.roster());
     if !change.is_empty() && known.row.vote.is_none() {
         // Exclude no further nodes for the first vote. Until then the bundle blocks nothing, and admins can sign a
         // better one.
-        poll(node, name, &VoteQuery::default()).await?;
+        poll(ctx, name, &VoteQuery::default()).await?;
     }
-    let declared_gone = &change.removed | &consents::declared_gone(node, active.roster());
-    let certificate = match gather_certificate(node, name, &active, &change.removed).await {
+    let declared_gone = &change.removed | &consents::declared_gone(ctx, active.roster());
+    let certificate = match gather_certificate(ctx, name, &active, &change.removed).await {
         Err(refusal)
             if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition)
                 && declared_gone != change.removed =>
         {
-            gather_certificate(node, name, &active, &declared_gone).await?
+            gather_certificate(ctx, name, &active, &declared_gone).await?
         }
         outcome => outcome?,
     };
-    propose::activate_certified(node, &bundle::bytes(node, &name.digest)?, &certificate).await?;
-    gossip::announce_to_all(node, name).await.map(drop)
+    propose::activate_certified(ctx, &bundle::bytes(ctx, &name.digest)?, &certificate).await?;
+    gossip::announce_to_all(ctx, name).await.map(drop)
 }
 
 /// Answers a peer. Verifies its claim that enough nodes are willing, because a false claim could waste this node's
@@ -226,25 +228,25 @@ async fn try_collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> 
 ///
 /// # Errors
 /// As [`reply`]; `PARTICIPANTS`.
-pub async fn reply_to_peer(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> VoteReply {
+pub async fn reply_to_peer(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
     if query.stage == Stage::Voting {
         let confirming = VoteQuery { stage: Stage::Confirming, ..query.clone() };
         // This also checks that the operator has declared gone every node that the peer excludes.
-        if let Some(vote) = reply(node, name, &confirming).await? {
+        if let Some(vote) = reply(ctx, name, &confirming).await? {
             return Ok(Some(vote));
         }
-        poll(node, name, &confirming).await?;
+        poll(ctx, name, &confirming).await?;
     }
-    reply(node, name, query).await
+    reply(ctx, name, query).await
 }
 
 /// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
-async fn poll(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
-    let active = node.bundle();
-    let next = successor(node, name, &active).await?;
+async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
+    let active = ctx.bundle();
+    let next = successor(ctx, name, &active).await?;
     let (before, after) = (active.roster(), next.roster());
-    let mut replies = gossip::query_all(node, name, query).await?;
-    replies.insert(node.name().clone(), reply(node, name, query).await);
+    let mut replies = gossip::query_all(ctx, name, query).await?;
+    replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
     check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
     // Count lost nodes as willing, because the collecting node has already spent its vote. A new machine that waits for
     // a lost sync source is better than a permanently blocked bundle chain.
@@ -253,16 +255,16 @@ async fn poll(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Result<(
 }
 
 async fn gather_certificate(
-    node: &Arc<Node>,
+    ctx: &Arc<BundleContext>,
     name: BundleName,
     active: &Bundle,
     without: &BTreeSet<NodeName>,
 ) -> Result<BundleCertificate, Refusal> {
     let query = |stage| VoteQuery { stage, without: without.clone() };
-    let own = reply(node, name, &query(Stage::FirstVote)).await?;
-    let mut replies = gossip::query_all(node, name, &query(Stage::Voting)).await?;
-    replies.insert(node.name().clone(), Ok(own));
-    let cluster = node.boot.cluster.clone();
+    let own = reply(ctx, name, &query(Stage::FirstVote)).await?;
+    let mut replies = gossip::query_all(ctx, name, &query(Stage::Voting)).await?;
+    replies.insert(ctx.name().clone(), Ok(own));
+    let cluster = ctx.boot.cluster.clone();
     let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: without.clone() };
     let counts = |peer: &NodeName, vote: &SignedMessage| {
         BundleVote::verify(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == expected)

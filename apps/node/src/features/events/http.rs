@@ -6,8 +6,8 @@
 use super::address_filter::AddressFilter;
 use super::publisher::{Failure, RESPONSE_TIMEOUT};
 use super::settings;
+use crate::clock::now;
 use crate::config::Sink;
-use crate::node::now;
 use anyhow::{Context as _, anyhow, ensure};
 use http::{HeaderMap, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};

@@ -1,10 +1,10 @@
 //! Gives the event reader access to this node's audit log, keys and bundles.
 
-use crate::bundle;
-use crate::bundle::simulate::evaluation;
-use crate::log::history::first_since;
-use crate::node::Node;
-use crate::request::{content, tenants};
+use crate::features::bundle;
+use crate::features::bundle::simulate::evaluation;
+use crate::features::events::EventsContext;
+use crate::features::log::history::first_since;
+use crate::pipeline::request::{content, tenants};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::facts::Facts;
@@ -23,7 +23,7 @@ const BUNDLES_CACHED: usize = 4;
 
 /// The log of one node.
 pub struct NodeLog {
-    node: Arc<Node>,
+    ctx: Arc<EventsContext>,
     /// Cached bundles. `None` marks one that the node does not have: a directory bundle from before its last start.
     bundles: Vec<(Digest, Option<Arc<Bundle>>)>,
     /// When each bundle became active, as of the bundle with this digest.
@@ -31,19 +31,19 @@ pub struct NodeLog {
 }
 
 /// A reader of the node's events.
-pub fn reader(node: &Arc<Node>, filter: Filter) -> Reader<NodeLog> {
-    let log = NodeLog { node: node.clone(), bundles: Vec::new(), activations: None };
-    Reader::new(log, node.boot.cluster.clone(), filter)
+pub fn reader(ctx: &Arc<EventsContext>, filter: Filter) -> Reader<NodeLog> {
+    let log = NodeLog { ctx: ctx.clone(), bundles: Vec::new(), activations: None };
+    Reader::new(log, ctx.boot.cluster.clone(), filter)
 }
 
 /// Resolves `since` to a position in this node's audit log.
 ///
 /// # Errors
 /// `PARAMETER_RANGE` for a cursor that this node cannot have given; `STORAGE`, `TAMPERED`.
-pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
-    let (name, size) = (node.name(), node.sinks.outbox.log_end()?);
+pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal> {
+    let (name, size) = (ctx.name(), ctx.sinks.outbox.log_end()?);
     let detail = match since {
-        Since::Time(time) => return first_since(node, *time).map(Position::at),
+        Since::Time(time) => return first_since(ctx, *time).map(Position::at),
         Since::Cursor(issuer, _) if issuer != name => {
             format!("the cursor belongs to {issuer}, but this node is {name}")
         }
@@ -61,10 +61,10 @@ pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
 ///
 /// # Errors
 /// `PARAMETER_RANGE`, `STORAGE`.
-pub fn check_tenants(node: &Node, filter: &Filter) -> Result<(), Refusal> {
-    let present = tenants::in_roster(node.bundle().roster());
+pub fn check_tenants(ctx: &EventsContext, filter: &Filter) -> Result<(), Refusal> {
+    let present = tenants::in_roster(ctx.bundle().roster());
     for tenant in filter.tenants().filter(|tenant| !present.contains(tenant)) {
-        if node.store.requests(tenant, None, 1)?.is_empty() {
+        if ctx.store.requests(tenant, None, 1)?.is_empty() {
             let detail = format!("the tenant `{tenant}` has no client in the roster and no request on this node");
             return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
         }
@@ -75,7 +75,7 @@ pub fn check_tenants(node: &Node, filter: &Filter) -> Result<(), Refusal> {
 impl NodeLog {
     fn active_at(&mut self, at: UnixMillis, active: Digest) -> Result<Digest, Refusal> {
         if self.activations.as_ref().is_none_or(|(as_of, _)| *as_of != active) {
-            let rows = self.node.store.bundles()?.into_iter();
+            let rows = self.ctx.store.bundles()?.into_iter();
             // The first bundle has no quorum certificate.
             let first = |row: &tally_domain::ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
             let all =
@@ -97,19 +97,19 @@ fn only_store_errors<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusa
 
 impl Log for NodeLog {
     fn entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal> {
-        Ok(self.node.sinks.outbox.log_page(from, limit)?)
+        Ok(self.ctx.sinks.outbox.log_page(from, limit)?)
     }
 
     fn origin(&self, tenant: &Tenant, request: RequestId) -> Result<Option<RequestOrigin>, Refusal> {
-        Ok(self.node.sinks.outbox.origin(tenant, &request)?)
+        Ok(self.ctx.sinks.outbox.origin(tenant, &request)?)
     }
 
     fn tenants_with(&self, request: RequestId) -> Result<Vec<Tenant>, Refusal> {
-        Ok(self.node.sinks.outbox.tenants_with(&request)?)
+        Ok(self.ctx.sinks.outbox.tenants_with(&request)?)
     }
 
     fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal> {
-        let active = self.node.bundle();
+        let active = self.ctx.bundle();
         let digest = digest.map_or_else(|| self.active_at(at, active.digest()), Ok)?;
         if digest == active.digest() {
             return Ok(Some(active));
@@ -117,22 +117,23 @@ impl Log for NodeLog {
         if let Some((_, cached)) = self.bundles.iter().find(|(cached, _)| *cached == digest) {
             return Ok(cached.clone());
         }
-        let opened = only_store_errors(bundle::load_stored(&self.node, &digest))?;
+        let opened = only_store_errors(bundle::load_stored(&self.ctx.bundles, &digest))?;
         self.bundles.truncate(BUNDLES_CACHED - 1);
         self.bundles.insert(0, (digest, opened.clone()));
         Ok(opened)
     }
 
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
-        let facts = content::attached(&self.node, intent, &intent.client).and_then(|with_content| {
+        let facts = content::attached(&self.ctx, intent, &intent.client).and_then(|with_content| {
             let intent = with_content.as_ref().unwrap_or(intent);
-            self.node.with_key(&intent.key, |key| evaluate::decode_payload(edition, intent, key))
+            self.ctx.with_key(&intent.key, |key| evaluate::decode_payload(edition, intent, key))
         });
         Ok(only_store_errors(facts)?.map(|decoded| decoded.facts))
     }
 
     fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal> {
-        let judged = only_store_errors(evaluation(&self.node, intent, ApprovalInput::None, bundle, at))?.flatten();
+        let judged =
+            only_store_errors(evaluation(&self.ctx.bundles, intent, ApprovalInput::None, bundle, at))?.flatten();
         Ok(match judged.map(|judged| judged.decision) {
             Some(Decision::NeedsApproval(needs)) => needs,
             _ => Vec::new(),
@@ -140,7 +141,7 @@ impl Log for NodeLog {
     }
 
     fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal> {
-        let Some(stored) = self.node.sinks.outbox.result(tenant, &request)? else { return Ok(None) };
+        let Some(stored) = self.ctx.sinks.outbox.result(tenant, &request)? else { return Ok(None) };
         let SignResult { signed_payload, transaction_id, .. } =
             SignResult::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?;
         // Only the result of an EVM transaction is stored with its payload.
@@ -149,10 +150,10 @@ impl Log for NodeLog {
     }
 
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal> {
-        Ok(self.node.sinks.outbox.freeze_scope(name)?)
+        Ok(self.ctx.sinks.outbox.freeze_scope(name)?)
     }
 
     fn owner(&self, key: &KeyName) -> Option<Tenant> {
-        self.node.with_key(key, |key| key.tenant().cloned())
+        self.ctx.with_key(key, |key| key.tenant().cloned())
     }
 }

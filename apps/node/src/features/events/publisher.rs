@@ -6,10 +6,12 @@ use super::http::HttpConnection;
 use super::nats::NatsConnection;
 use super::settings::{Settings, Target};
 use super::{NodeLog, StartPosition, reader};
-use crate::approval::{find_pending, stored_approvals};
-use crate::disk::commit;
-use crate::node::sinks::{RunningSink, SinkFailure, SinkProgress};
-use crate::node::{Node, fresh_rng, now};
+use crate::clock::now;
+use crate::features::events::EventsContext;
+use crate::features::events::state::{RunningSink, SinkFailure, SinkProgress};
+use crate::pipeline::approval::{find_pending, stored_approvals};
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
 use crate::telemetry::metrics::names::{SINK_EVENTS, SINK_FAILURES};
 use anyhow::Context as _;
 use rand::Rng as _;
@@ -71,7 +73,7 @@ enum Connection<'a> {
 }
 
 pub(super) struct Publisher {
-    node: Arc<Node>,
+    ctx: Arc<EventsContext>,
     reader: Reader<NodeLog>,
     row: SinkRow,
     /// The last stored row, and the time of the last attempt to store one.
@@ -82,12 +84,12 @@ pub(super) struct Publisher {
 impl Publisher {
     /// Starts the thread. First stores the position of a new sink, or of one whose `since` has changed.
     pub(super) async fn start(
-        node: Arc<Node>,
+        ctx: Arc<EventsContext>,
         settings: Settings,
         start_position: StartPosition,
     ) -> anyhow::Result<RunningSink> {
         let Settings { name, kind, filter, since_text, target, .. } = settings;
-        let outbox = &node.sinks.outbox;
+        let outbox = &ctx.sinks.outbox;
         let stored = outbox.sink(&name)?;
         let begin = |at: Position, since| SinkRow {
             name: name.clone(),
@@ -105,13 +107,13 @@ impl Publisher {
         };
         let next = Position { entry: row.entry_index, slot: row.slot };
         if stored.as_ref() != Some(&row) {
-            write(&node, &row).await.map_err(|refusal| anyhow::anyhow!("{refusal}"))?;
+            write(&ctx, &row).await.map_err(|refusal| anyhow::anyhow!("{refusal}"))?;
         }
-        tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(node.name()), "the sink has started");
-        [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| node.metrics.add(metric, &[name.as_str()], 0));
+        tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(ctx.name()), "the sink has started");
+        [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| ctx.metrics.add(metric, &[name.as_str()], 0));
         let (progress, progress_rx) = watch::channel(SinkProgress { name, kind, next, oldest: None, failure: None });
         let (stop, stopped) = watch::channel(false);
-        let this = Self { reader: reader(&node, filter), node, saved: (row.clone(), Instant::now()), row, progress };
+        let this = Self { reader: reader(&ctx, filter), ctx, saved: (row.clone(), Instant::now()), row, progress };
         let thread =
             std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
         Ok(RunningSink { progress: progress_rx, stop, thread: thread.context("cannot start a thread")? })
@@ -184,9 +186,9 @@ impl Publisher {
     /// does not apply to the kernel's part of a delivery or to a receiver on the same machine.
     async fn yield_to_requests(&self) -> Result<(), Refusal> {
         tokio::task::yield_now().await;
-        let (end, until) = (|| self.node.sinks.outbox.log_end(), Instant::now() + YIELD_MAX);
+        let (end, until) = (|| self.ctx.sinks.outbox.log_end(), Instant::now() + YIELD_MAX);
         let enough = end()? + GROWTH_MAX;
-        while self.node.inflight.count() > 0 && Instant::now() < until && end()? < enough {
+        while self.ctx.inflight().count() > 0 && Instant::now() < until && end()? < enough {
             sleep(YIELD_POLL).await;
         }
         Ok(())
@@ -216,7 +218,7 @@ impl Publisher {
     fn is_relevant(&self, event: &CloudEvent) -> bool {
         let Some((tenant, request)) = event.pending_request() else { return true };
         let pending =
-            find_pending(&self.node, tenant, request).and_then(|_| stored_approvals(&self.node, tenant, request));
+            find_pending(&self.ctx, tenant, request).and_then(|_| stored_approvals(&self.ctx, tenant, request));
         pending
             .and_then(|decisions| check_not_rejected(&decisions))
             .err()
@@ -224,7 +226,7 @@ impl Publisher {
     }
 
     fn delivered(&mut self, event: &CloudEvent) {
-        self.node.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
+        self.ctx.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
         self.move_to(event.position.after());
         self.mark_healthy(Some(event.time));
     }
@@ -246,7 +248,7 @@ impl Publisher {
             Some(again) => tracing::warn!(%sink, fault, %again, "delivery to the sink failed and will be retried"),
             None => tracing::error!(%sink, fault, "the sink is paused; no events are lost; send SIGHUP to resume it"),
         }
-        self.node.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
+        self.ctx.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
         self.save().await;
         self.progress.send_modify(|progress| {
             // If the log cannot be read, no event shows the sink's lag, so use the time of the first failure.
@@ -278,13 +280,13 @@ impl Publisher {
     async fn save(&mut self) {
         if self.saved.0 != self.row {
             self.saved.1 = Instant::now();
-            if write(&self.node, &self.row).await.is_ok() {
+            if write(&self.ctx, &self.row).await.is_ok() {
                 self.saved.0 = self.row.clone();
             }
         }
     }
 }
 
-async fn write(node: &Node, row: &SinkRow) -> Result<(), Refusal> {
-    commit(node, WriteBatch { writes: vec![Write::Sink(row.clone())], log_entries: Vec::new() }).await
+async fn write(ctx: &EventsContext, row: &SinkRow) -> Result<(), Refusal> {
+    commit(ctx, WriteBatch { writes: vec![Write::Sink(row.clone())], log_entries: Vec::new() }).await
 }

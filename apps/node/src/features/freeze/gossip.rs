@@ -1,11 +1,12 @@
 //! Gossips freezes and unfreezes. Each node that has one sends it to every other node, until all have stored it
 //! durably. A node that was down fetches them before it serves.
 
-use crate::disk::commit;
-use crate::node::freezes::{FreezeItem, PeerResponse};
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::freeze::FreezeContext;
+use crate::features::freeze::state::{FreezeItem, PeerResponse};
+use crate::net::wire;
+use crate::state::disk::commit;
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
@@ -23,44 +24,44 @@ const PAGES_MAX: u32 = 100;
 
 /// Announces an item to every peer, with any others that the peer has not answered. Returns which peers have the item
 /// and which do not yet.
-pub async fn announce_to_all(node: &Arc<Node>, item: &FreezeItem) -> v1::Told {
+pub async fn announce_to_all(ctx: &Arc<FreezeContext>, item: &FreezeItem) -> v1::Told {
     let (reachable, unreachable): (Vec<_>, Vec<_>) =
-        node.peers.by_reachability().into_iter().partition(|peer| node.peers.status(peer).reachable);
+        ctx.peers.by_reachability().into_iter().partition(|peer| ctx.peers.status(peer).reachable);
     let spawn_send = |peer: NodeName| {
-        let node = node.clone();
-        tokio::spawn(async move { announce_to(&node, &peer).await })
+        let ctx = ctx.clone();
+        tokio::spawn(async move { announce_to(&ctx, &peer).await })
     };
     // Do not wait for peers that did not answer last time.
     unreachable.into_iter().map(spawn_send).for_each(drop);
     // Unfinished tasks continue in the background.
     let _ = tokio::time::timeout(timings().freeze_gossip, join_all(reachable.into_iter().map(spawn_send))).await;
-    let bundle = node.bundle();
-    let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name());
+    let bundle = ctx.bundle();
+    let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name());
     let (acknowledged, waiting) =
-        others.partition::<Vec<_>, _>(|peer| node.freezes.response_of(item, peer) == Some(PeerResponse::Stored));
+        others.partition::<Vec<_>, _>(|peer| ctx.announcements.response_of(item, peer) == Some(PeerResponse::Stored));
     let names = |names: Vec<&NodeName>| names.into_iter().map(ToString::to_string).collect();
     v1::Told { acknowledged: names(acknowledged), waiting: names(waiting) }
 }
 
 /// Sends each reachable peer the items that it has not answered since this node started.
-pub fn gossip_freezes(node: &Arc<Node>) {
-    for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
-        let node = node.clone();
-        tokio::spawn(async move { announce_to(&node, &peer).await });
+pub fn gossip_freezes(ctx: &Arc<FreezeContext>) {
+    for peer in ctx.peers.by_reachability().into_iter().filter(|peer| ctx.peers.status(peer).reachable) {
+        let ctx = ctx.clone();
+        tokio::spawn(async move { announce_to(&ctx, &peer).await });
     }
 }
 
 /// Sends one peer the items that it has not answered since this node started. Stops if the peer is unreachable.
-pub async fn announce_to(node: &Arc<Node>, peer: &NodeName) {
-    for item in node.freezes.unannounced_to(peer) {
-        let Some(request) = announcement(node, &item) else { continue };
-        match node.peers.call_with_probe(peer, |mut p| async move { p.announce_freeze(request).await }).await {
-            Ok(_) => node.freezes.record_response(item, peer, PeerResponse::Stored),
+pub async fn announce_to(ctx: &Arc<FreezeContext>, peer: &NodeName) {
+    for item in ctx.announcements.unannounced_to(&ctx.freezes.ledger(), peer) {
+        let Some(request) = announcement(ctx, &item) else { continue };
+        match ctx.peers.call_with_probe(peer, |mut p| async move { p.announce_freeze(request).await }).await {
+            Ok(_) => ctx.announcements.record_response(item, peer, PeerResponse::Stored),
             Err(refusal) => {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), ?item, "the peer did not accept the freeze or unfreeze");
                 match refusal.reason {
                     Reason::ProtocolViolation | Reason::Overloaded => {
-                        node.freezes.record_response(item, peer, PeerResponse::Refused);
+                        ctx.announcements.record_response(item, peer, PeerResponse::Refused);
                     }
                     _ => return,
                 }
@@ -69,8 +70,8 @@ pub async fn announce_to(node: &Arc<Node>, peer: &NodeName) {
     }
 }
 
-fn announcement(node: &Node, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequest> {
-    let freezes = node.freezes.ledger();
+fn announcement(ctx: &FreezeContext, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequest> {
+    let freezes = ctx.freezes.ledger();
     match item {
         FreezeItem::Freeze(name) => {
             // If the freeze was lifted meanwhile, the peer gets the unfreeze instead.
@@ -79,7 +80,7 @@ fn announcement(node: &Node, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequ
             Some(v1::AnnounceFreezeRequest { freeze, unfreeze: Vec::new() })
         }
         FreezeItem::Unfreeze(intent) => {
-            let unfreeze = wire::unfreeze_out(&*node.freezes.unfreeze_certificate(intent)?);
+            let unfreeze = wire::unfreeze_out(&*ctx.announcements.unfreeze_certificate(intent)?);
             Some(v1::AnnounceFreezeRequest { freeze: None, unfreeze })
         }
     }
@@ -90,22 +91,22 @@ fn announcement(node: &Node, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequ
 /// # Errors
 /// `PROTOCOL_VIOLATION` when it is not valid; `OVERLOADED` when one node has too many freezes; `STORAGE`.
 pub async fn on_announcement(
-    node: &Arc<Node>,
+    ctx: &Arc<FreezeContext>,
     from: NodeName,
     request: v1::AnnounceFreezeRequest,
 ) -> Result<(), Refusal> {
     let is_new = match (request.freeze, request.unfreeze) {
         (Some(freeze), unfreeze) if unfreeze.is_empty() => {
-            store_freeze(node, &from, wire::signed_message_in(freeze)).await?
+            store_freeze(ctx, &from, wire::signed_message_in(freeze)).await?
         }
-        (None, unfreeze) if unfreeze.len() <= node.bundle().roster().max_nodes() => {
-            store_unfreeze(node, &from, wire::unfreeze_in(unfreeze)).await?
+        (None, unfreeze) if unfreeze.len() <= ctx.bundle().roster().max_nodes() => {
+            store_unfreeze(ctx, &from, wire::unfreeze_in(unfreeze)).await?
         }
         _ => return Err(verification_failed()),
     };
     if is_new {
         // Forward it, because the peer may crash before it has reached every node.
-        gossip_freezes(node);
+        gossip_freezes(ctx);
     }
     Ok(())
 }
@@ -115,60 +116,64 @@ fn verification_failed() -> Refusal {
 }
 
 /// Stores a freeze signed by any node in the roster, whichever peer sent it. Returns whether it is new.
-pub async fn store_freeze(node: &Arc<Node>, from: &NodeName, statement: SignedMessage) -> Result<bool, Refusal> {
+pub async fn store_freeze(
+    ctx: &Arc<FreezeContext>,
+    from: &NodeName,
+    statement: SignedMessage,
+) -> Result<bool, Refusal> {
     // Accept earlier rosters, because a freeze outlives the machine that signed it. A peer gains nothing by forging
     // one, since it can freeze in its own name.
-    let (by, freeze) = node
+    let (by, freeze) = ctx
         .bundle()
         .roster()
         .verify_with_history(|then| Freeze::verify(&statement, then))
         .map_err(|_| verification_failed())?;
     let frozen = SignedFreeze { by, freeze, message: statement };
-    node.freezes.record_response(FreezeItem::Freeze(frozen.name()), from, PeerResponse::Stored);
-    let _learning = node.freezes.write_lock().await;
-    let freezes = node.freezes.ledger();
+    ctx.announcements.record_response(FreezeItem::Freeze(frozen.name()), from, PeerResponse::Stored);
+    let _lock = ctx.announcements.write_lock().await;
+    let freezes = ctx.freezes.ledger();
     if freezes.contains(&frozen.name()) {
         return Ok(false);
     }
-    let bundle = node.bundle();
+    let bundle = ctx.bundle();
     freezes.check_quota(&frozen.by, &frozen.freeze.scope, bundle.roster(), frozen.is_former(bundle.roster()))?;
-    commit(node, frozen.batch(&node.boot, now())).await?;
+    commit(ctx, frozen.batch(&ctx.boot, now())).await?;
     tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), told_by = %from, "frozen");
-    node.freezes.record_freeze(frozen);
+    ctx.freezes.record_freeze(frozen);
     Ok(true)
 }
 
 /// Stores an unfreeze signed by a majority of nodes. Returns whether it is new.
 pub async fn store_unfreeze(
-    node: &Arc<Node>,
+    ctx: &Arc<FreezeContext>,
     from: &NodeName,
     certificate: UnfreezeCertificate,
 ) -> Result<bool, Refusal> {
-    let opened = node.vouchers.verify(node.bundle().roster(), from, &certificate.votes, |r| certificate.verify(r));
+    let opened = ctx.vouchers.verify(ctx.bundle().roster(), from, &certificate.votes, |r| certificate.verify(r));
     let Some(unfreeze) = opened.map_err(|_| verification_failed())? else { return Ok(false) };
-    node.freezes.record_response(FreezeItem::Unfreeze(unfreeze.intent), from, PeerResponse::Stored);
-    let _learning = node.freezes.write_lock().await;
-    let freezes = node.freezes.ledger();
+    ctx.announcements.record_response(FreezeItem::Unfreeze(unfreeze.intent), from, PeerResponse::Stored);
+    let _lock = ctx.announcements.write_lock().await;
+    let freezes = ctx.freezes.ledger();
     if unfreeze.lifts.iter().all(|name| freezes.is_lifted(name)) {
         return Ok(false);
     }
-    commit(node, unfreeze_batch(&unfreeze, &certificate, &node.boot, now())).await?;
+    commit(ctx, unfreeze_batch(&unfreeze, &certificate, &ctx.boot, now())).await?;
     tracing::warn!(freezes = unfreeze.lifts.len(), told_by = %from, "freezes are lifted");
-    node.freezes.record_unfreeze(&unfreeze, certificate);
+    ctx.record_unfreeze(&unfreeze, certificate);
     Ok(true)
 }
 
 /// Fetches all active freezes from a peer, and stores the new ones.
-pub async fn fetch(node: &Arc<Node>, peer: &NodeName) {
+pub async fn fetch(ctx: &Arc<FreezeContext>, peer: &NodeName) {
     let mut pages = PageCursor::default();
     for _ in 0..PAGES_MAX {
         let request = v1::FetchFreezesRequest { skip: pages.skip };
-        let Ok(response) = node.peers.call(peer, |mut p| async move { p.fetch_freezes(request).await }).await else {
+        let Ok(response) = ctx.peers.call(peer, |mut p| async move { p.fetch_freezes(request).await }).await else {
             return;
         };
         let more = pages.advance(&response.freezes);
         for statement in response.freezes {
-            if let Err(refusal) = store_freeze(node, peer, wire::signed_message_in(statement)).await {
+            if let Err(refusal) = store_freeze(ctx, peer, wire::signed_message_in(statement)).await {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "a freeze from the peer was not accepted");
             }
         }
@@ -200,8 +205,8 @@ impl PageCursor {
 }
 
 /// A page of the freezes in force that this node knows, after the first `skip`.
-pub fn page(node: &Node, skip: u32) -> v1::FetchFreezesResponse {
-    let freezes = node.freezes.ledger();
+pub fn page(ctx: &FreezeContext, skip: u32) -> v1::FetchFreezesResponse {
+    let freezes = ctx.freezes.ledger();
     let skip = usize::try_from(skip).unwrap_or(usize::MAX);
     let freezes = freezes.in_force().skip(skip).take(PAGE_SIZE).map(|frozen| wire::signed_message_out(&frozen.message));
     v1::FetchFreezesResponse { freezes: freezes.collect() }

@@ -2,11 +2,11 @@
 //! exchanges operators' acceptances of such nodes.
 
 use super::{fence, peer_head};
-use crate::disk::commit;
-use crate::log;
-use crate::node::Node;
-use crate::node::fences;
-use crate::wire;
+use crate::features::heartbeat::HeartbeatContext;
+use crate::features::log;
+use crate::net::wire;
+use crate::state::disk::commit;
+use crate::state::fences;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::ports::store::WriteBatch;
@@ -19,9 +19,9 @@ use tally_signer::fence::{CurrentState, VerifiedSignatures, find_lost_state};
 ///
 /// # Errors
 /// `STORAGE`.
-pub fn signatures_for(node: &Node, peer: &NodeName) -> Result<v1::SignedByNode, Refusal> {
-    let size = peer_head(node, peer)?.map_or(0, |head| head.size);
-    Ok(node.fences.with_peer(peer, |state| {
+pub fn signatures_for(ctx: &HeartbeatContext, peer: &NodeName) -> Result<v1::SignedByNode, Refusal> {
+    let size = peer_head(ctx, peer)?.map_or(0, |head| head.size);
+    Ok(ctx.fences.with_peer(peer, |state| {
         state.echoed = Some(fences::digest(&state.record.signed));
         wire::signed_out(&state.record.signed, size)
     }))
@@ -32,28 +32,33 @@ pub fn signatures_for(node: &Node, peer: &NodeName) -> Result<v1::SignedByNode, 
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`: the log cannot be read.
-pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::SignedByNode) -> Result<(), Refusal> {
+pub async fn check_own_signatures(
+    ctx: &HeartbeatContext,
+    peer: &NodeName,
+    signed: v1::SignedByNode,
+) -> Result<(), Refusal> {
     let (size, signed) = (signed.size, wire::signed_in(signed));
-    let verified = signed.verify(node.name(), node.bundle().roster());
-    let own_size = node.store.log_size()?;
-    let entry = verified.entry.as_ref().map(|(_, entry)| log::proof::leaf(node, entry.index)).transpose()?.flatten();
-    let mut own = CurrentState { start: node.boot.start(), size: own_size, entry, root: None };
+    let verified = signed.verify(ctx.name(), ctx.bundle().roster());
+    let own_size = ctx.store.log_size()?;
+    let entry =
+        verified.entry.as_ref().map(|(_, entry)| log::proof::leaf(&ctx.log, entry.index)).transpose()?.flatten();
+    let mut own = CurrentState { start: ctx.boot.start(), size: own_size, entry, root: None };
     // Compare the incarnations and the last entry first, which is cheap. Computing the root reads part of the log.
     let mut lost_state = find_lost_state(&VerifiedSignatures { log: None, ..verified.clone() }, &own);
     if let (None, Some(log)) = (lost_state, &verified.log) {
         if log.size <= own_size {
-            own.root = Some(log::proof::root(node, log.size).await?);
+            own.root = Some(log::proof::root(&ctx.log, log.size).await?);
         }
         lost_state = find_lost_state(&verified, &own);
     }
     match lost_state {
         Some(lack) => {
-            if node.fences.with_peer(peer, |state| state.lost_state.is_none()) {
+            if ctx.fences.with_peer(peer, |state| state.lost_state.is_none()) {
                 tracing::error!(peer = %peer, %lack, "a peer holds this node's signature over state that this node has lost");
             }
-            node.fences.record_rollback(peer, &signed);
+            ctx.fences.record_rollback(peer, &signed);
         }
-        None => node.fences.with_peer(peer, |state| {
+        None => ctx.fences.with_peer(peer, |state| {
             (state.lost_state, state.record.ahead, state.seen_entries) = (None, false, size);
         }),
     }
@@ -64,27 +69,27 @@ pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::Sign
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn fence_if_rolled_back(node: &Node, peer: &NodeName, lost_state: &[u8]) -> Result<(), Refusal> {
-    let echoed = node.fences.with_peer(peer, |state| state.echoed);
-    let is_fenced = peer_head(node, peer)?.is_some_and(|head| head.fenced);
+pub async fn fence_if_rolled_back(ctx: &HeartbeatContext, peer: &NodeName, lost_state: &[u8]) -> Result<(), Refusal> {
+    let echoed = ctx.fences.with_peer(peer, |state| state.echoed);
+    let is_fenced = peer_head(ctx, peer)?.is_some_and(|head| head.fenced);
     if is_fenced || echoed.is_none() || Digest::from_slice(lost_state) != echoed {
         return Ok(());
     }
-    fence(node, peer, "it has lost state that it had signed").await?;
-    node.peers.update_status(peer, |status| status.fenced = true);
+    fence(ctx, peer, "it has lost state that it had signed").await?;
+    ctx.peers.update_status(peer, |status| status.fenced = true);
     Ok(())
 }
 
 /// The acceptance of a peer by this node's operator, to be sent until the peer has it in its log.
-pub fn acceptance(node: &Node, peer: &NodeName) -> Option<v1::Statement> {
-    let accepted = node.fences.with_peer(peer, |state| state.record.pending_acceptance.clone());
+pub fn acceptance(ctx: &HeartbeatContext, peer: &NodeName) -> Option<v1::Statement> {
+    let accepted = ctx.fences.with_peer(peer, |state| state.record.pending_acceptance.clone());
     let accepted = Acceptance::from_bytes(&accepted).ok()?;
-    Some(wire::signed_message_out(&accepted.sign(node.boot.key(), node.boot.cert())))
+    Some(wire::signed_message_out(&accepted.sign(ctx.boot.key(), ctx.boot.cert())))
 }
 
 /// Forgets an acceptance that the peer has in its log by now.
-pub fn forget_acceptance(node: &Node, peer: &NodeName, digest: &[u8]) {
-    node.fences.with_peer(peer, |state| {
+pub fn forget_acceptance(ctx: &HeartbeatContext, peer: &NodeName, digest: &[u8]) {
+    ctx.fences.with_peer(peer, |state| {
         if !state.record.pending_acceptance.is_empty()
             && Digest::from_slice(digest) == Some(Digest::of(&state.record.pending_acceptance))
         {
@@ -97,16 +102,20 @@ pub fn forget_acceptance(node: &Node, peer: &NodeName, digest: &[u8]) {
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn log_acceptance(node: &Arc<Node>, peer: &NodeName, message: Option<v1::Statement>) -> Result<(), Refusal> {
+pub async fn log_acceptance(
+    ctx: &Arc<HeartbeatContext>,
+    peer: &NodeName,
+    message: Option<v1::Statement>,
+) -> Result<(), Refusal> {
     let Some(statement) = message.map(wire::signed_message_in) else { return Ok(()) };
-    let verified = Acceptance::verify(&statement, node.bundle().roster());
-    let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *node.name())
+    let verified = Acceptance::verify(&statement, ctx.bundle().roster());
+    let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *ctx.name())
     else {
         tracing::warn!(peer = %peer, "the peer's signed acceptance of this node fails verification");
         return Ok(());
     };
     let digest = Digest::of(&acceptance.to_bytes()).0.to_vec();
-    let is_new = node.fences.with_peer(peer, |state| {
+    let is_new = ctx.fences.with_peer(peer, |state| {
         let is_new = state.record.received_acceptance != digest;
         if is_new {
             (state.record.received_acceptance, state.record.ahead, state.record.has_accepted) = (digest, false, true);
@@ -117,8 +126,8 @@ pub async fn log_acceptance(node: &Arc<Node>, peer: &NodeName, message: Option<v
         return Ok(());
     }
     tracing::info!(peer = %peer, "the peer's operator has accepted this node as it is");
-    let entries = vec![node.log_entry(EventBody::RestoreAccepted { message: statement })];
-    let written = commit(node, WriteBatch { writes: Vec::new(), log_entries: entries }).await;
+    let entries = vec![ctx.log_entry(EventBody::RestoreAccepted { message: statement })];
+    let written = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: entries }).await;
     // If logging failed, the peer sends the acceptance again with the next heartbeat.
-    written.map(drop).inspect_err(|_| node.fences.with_peer(peer, |state| state.record.received_acceptance.clear()))
+    written.map(drop).inspect_err(|_| ctx.fences.with_peer(peer, |state| state.record.received_acceptance.clear()))
 }

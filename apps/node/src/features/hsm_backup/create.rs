@@ -4,7 +4,7 @@
 //! The outer result reports node errors. The inner one reports HSM errors, which callers may retry.
 
 use super::{check_backup_dir, record};
-use crate::node::Node;
+use crate::features::hsm_backup::HsmBackupContext;
 use tally_domain::ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
 use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy};
 use tally_domain::{HsmScheme, PublicKey, Reason, Refusal};
@@ -13,9 +13,9 @@ use tally_recovery::RecoveryKey;
 type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;
 
 /// Makes a KEK.
-pub async fn kek(node: &Node, id: KekId) -> CreateResult<GeneratedKek> {
-    let Some(target) = node.backups.target() else { return Ok(node.hsm.create_kek(id).await) };
-    Ok(match with_copy(node, HomeKey::Kek(id), &target.key).await? {
+pub async fn kek(ctx: &HsmBackupContext, id: KekId) -> CreateResult<GeneratedKek> {
+    let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_kek(id).await) };
+    Ok(match with_copy(ctx, HomeKey::Kek(id), &target.key).await? {
         Ok(RecoverableKey { installed, .. }) => {
             Ok(GeneratedKek { check_value: installed.check_value.ok_or(Reason::Hsm)?, transfer: installed.transfer })
         }
@@ -24,24 +24,24 @@ pub async fn kek(node: &Node, id: KekId) -> CreateResult<GeneratedKek> {
 }
 
 /// Creates a key of a token domain. Returns it wrapped under the transfer key if there is a standby HSM.
-pub async fn vault_key(node: &Node, key: VaultKey) -> CreateResult<Option<Vec<u8>>> {
-    let Some(target) = node.backups.target() else { return Ok(node.hsm.create_vault_key(key).await) };
-    Ok(with_copy(node, HomeKey::Vault(key), &target.key).await?.map(|created| created.installed.transfer))
+pub async fn vault_key(ctx: &HsmBackupContext, key: VaultKey) -> CreateResult<Option<Vec<u8>>> {
+    let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_vault_key(key).await) };
+    Ok(with_copy(ctx, HomeKey::Vault(key), &target.key).await?.map(|created| created.installed.transfer))
 }
 
 /// Creates a signing key, or finds the one from an earlier attempt. It gets no backup copy if the HSM cannot wrap this
 /// key type.
-pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> CreateResult<PublicKey> {
-    let Some(target) = node.backups.target() else { return Ok(node.hsm.create_signing_key(id, scheme).await) };
-    if let Some((copy, _)) = node.vaults.store.key_copy(&id.0)? {
+pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: HsmScheme) -> CreateResult<PublicKey> {
+    let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_signing_key(id, scheme).await) };
+    if let Some((copy, _)) = ctx.vault_store.key_copy(&id.0)? {
         return Ok(Ok(PublicKey::from_spki(&copy.public_key).map_err(|_| Reason::Tampered)?));
     }
-    Ok(match with_copy(node, HomeKey::Signing(id, scheme), &target.key).await? {
+    Ok(match with_copy(ctx, HomeKey::Signing(id, scheme), &target.key).await? {
         Ok(created) => Ok(created.public_key.ok_or(Reason::Hsm)?),
-        Err(HsmError::Unsupported { .. }) => node.hsm.create_signing_key(id, scheme).await,
+        Err(HsmError::Unsupported { .. }) => ctx.hsm.create_signing_key(id, scheme).await,
         // Only a key created without a backup copy has its public key in the HSM. Any other key has lost its copy in a
         // crash. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
-        Err(HsmError::KeyExists { .. }) => match node.hsm.create_signing_key(id, scheme).await {
+        Err(HsmError::KeyExists { .. }) => match ctx.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
                 let detail = "this request was interrupted before its key was backed up: retry with a new request ID";
                 return Err(Refusal::new(Reason::RequestIdConflict).with("detail", detail));
@@ -52,10 +52,10 @@ pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> Create
     })
 }
 
-async fn with_copy(node: &Node, key: HomeKey, recovery_key: &RecoveryKey) -> CreateResult<RecoverableKey> {
+async fn with_copy(ctx: &HsmBackupContext, key: HomeKey, recovery_key: &RecoveryKey) -> CreateResult<RecoverableKey> {
     // Fail early. A new version could not wrap without its backup, whereas the previous version still can.
-    check_backup_dir(node)?;
-    let created = node.hsm.create_recoverable(key, recovery_key.modulus().to_vec()).await;
+    check_backup_dir(ctx)?;
+    let created = ctx.hsm.create_recoverable(key, recovery_key.modulus().to_vec()).await;
     if let Ok(created) = &created {
         let copy = KeyCopy {
             object: key.object().to_vec(),
@@ -64,7 +64,7 @@ async fn with_copy(node: &Node, key: HomeKey, recovery_key: &RecoveryKey) -> Cre
             wrapped: created.wrapped.clone(),
             public_key: created.public_key.as_ref().map(PublicKey::to_spki).unwrap_or_default(),
         };
-        record(node, BackupWrite::PutCopy(copy)).await?;
+        record(ctx, BackupWrite::PutCopy(copy)).await?;
     }
     Ok(created)
 }

@@ -2,9 +2,10 @@
 //! key counts as restored only after the last.
 
 use super::record;
-use crate::disk::commit;
-use crate::node::backups::StoredBackup;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::backup::state::StoredBackup;
+use crate::features::hsm_backup::HsmBackupContext;
+use crate::state::disk::commit;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
@@ -54,8 +55,8 @@ enum Source {
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn check_finished(node: &Node) -> anyhow::Result<()> {
-    match node.vaults.store.restores()?.into_iter().find(|row| !row.done) {
+pub fn check_finished(ctx: &HsmBackupContext) -> anyhow::Result<()> {
+    match ctx.vault_store.restores()?.into_iter().find(|row| !row.done) {
         Some(row) => bail!("the restore of `{}` was stopped half-way: run `tallyd --restore` again", row.name),
         None => Ok(()),
     }
@@ -67,15 +68,15 @@ pub fn check_finished(node: &Node) -> anyhow::Result<()> {
 /// # Errors
 /// When a manifest is forged or outdated; nothing is restored then.
 pub async fn restore_all(
-    node: &Node,
+    ctx: &HsmBackupContext,
     backup_dir: &BackupDir,
     files: &[StoredBackup],
     opener: &dyn Decryptor,
     allow_older: bool,
 ) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
-    let this = Machine::new(node.boot.cluster.clone(), node.name().clone(), node.hsm.identity());
+    let this = Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity());
     let newest_at = newest_manifest(&this, files);
-    if let Some(own) = node.backups.target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
+    if let Some(own) = ctx.backup.backups().target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
         let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Manifest.as_str()));
         let own_manifests: Vec<_> =
             names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
@@ -88,22 +89,22 @@ pub async fn restore_all(
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
     let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
     let (reader, mut outcomes) = (Reader { find: &find, decryptor: opener }, Vec::new());
-    let started: HashMap<_, _> = node.vaults.store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
-    for (name, source) in sources(node, backup_dir, files, newest_at)? {
+    let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
+    for (name, source) in sources(ctx, backup_dir, files, newest_at)? {
         let outcome = match (source, started.get(&name)) {
             (_, Some(row)) if row.done && row.newest_manifest_at < newest_at => Err(anyhow!(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
-            (_, Some(row)) if row.done => rekey(node, opener, &name, "restored before").await,
-            (Source::Own, _) => rekey(node, opener, &name, "its newest backup is this machine's own").await,
+            (_, Some(row)) if row.done => rekey(ctx, opener, &name, "restored before").await,
+            (Source::Own, _) => rekey(ctx, opener, &name, "its newest backup is this machine's own").await,
             (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
             (Source::Skipping(_), None) if !allow_older => Err(anyhow!(
                 "this backup may be outdated, because a later machine of this node left no backup: \
                  {OLDER_BACKUP_ADVICE}"
             )),
             (Source::Former(from) | Source::Skipping(from), row) => {
-                restore_key(node, &reader, &name, from, row.map(|row| row.file)).await
+                restore_key(ctx, &reader, &name, from, row.map(|row| row.file)).await
             }
         };
         outcomes.push((name, outcome));
@@ -120,38 +121,38 @@ pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMil
 
 /// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
 /// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
-async fn rekey(node: &Node, opener: &dyn Decryptor, name: &KeyName, prefix: &str) -> anyhow::Result<String> {
-    let image = node.vaults.store.key_image(name)?;
+async fn rekey(ctx: &HsmBackupContext, opener: &dyn Decryptor, name: &KeyName, prefix: &str) -> anyhow::Result<String> {
+    let image = ctx.vault_store.key_image(name)?;
     let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
     let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live };
-    let (image, _) = install(node, opener, &key, |copy| opener.decrypt(&copy.carrier).is_ok()).await?;
+    let (image, _) = install(ctx, opener, &key, |copy| opener.decrypt(&copy.carrier).is_ok()).await?;
     let mut writes: Vec<Write> = image.copies.iter().map(|copy| BackupWrite::PutCopy(copy.clone()).into()).collect();
     writes.push(BackupWrite::Lost { name: name.clone(), pages: Vec::new() }.into());
-    commit(node, WriteBatch { writes, log_entries: Vec::new() }).await?;
-    node.backups.key_id().map_or(Ok(()), |present| hsm_backup::check_recovery_key(&image, present))?;
+    commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
+    ctx.backup.backups().key_id().map_or(Ok(()), |present| hsm_backup::check_recovery_key(&image, present))?;
     Ok(format!("{prefix}; its copies are under the present recovery key"))
 }
 
 fn sources(
-    node: &Node,
+    ctx: &HsmBackupContext,
     backup_dir: &BackupDir,
     files: &[StoredBackup],
     newest_at: UnixMillis,
 ) -> anyhow::Result<BTreeMap<KeyName, Source>> {
-    let (machines, mut manifests) = (Machine::all(node.bundle().roster(), node.name()), Vec::new());
+    let (machines, mut manifests) = (Machine::all(ctx.bundle().roster(), ctx.name()), Vec::new());
     for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == Kind::Manifest) {
         let (machine, manifest) = Manifest::verify(&backup_dir.read(file)?).with_context(|| file.clone())?;
         ensure!(
             machines.contains(&machine),
             "{file} is signed by {}, which was never {} in the roster: it is forged, or the roster lacks its history",
             machine.identity(),
-            node.name()
+            ctx.name()
         );
         manifests.push((machine, manifest));
     }
     let (mut sources, mut skipped) = (BTreeMap::new(), false);
     for machine in &machines {
-        let is_own = *machine.identity() == node.hsm.identity();
+        let is_own = *machine.identity() == ctx.hsm.identity();
         // A machine has one manifest for each recovery key that it has had.
         let own = manifests.iter().filter(|(by, _)| by == machine).map(|(_, manifest)| manifest);
         let Some(manifest) = own.max_by_key(|manifest| manifest.generation) else {
@@ -176,7 +177,7 @@ fn sources(
 
 /// Restores one key. `started` is the file from which an earlier run started to restore it.
 async fn restore_key(
-    node: &Node,
+    ctx: &HsmBackupContext,
     reader: &Reader<'_>,
     name: &KeyName,
     from: Former,
@@ -189,23 +190,23 @@ async fn restore_key(
     );
     let key = reader.key(name, file)?;
     if started.is_none() {
-        if key.image.retired || node.retirements.get(name).is_some() {
+        if key.image.retired || ctx.retirements.get(name).is_some() {
             return Ok("not restored: it is retired".into());
         }
-        let batch = name_batch(node, &key)?.context(
+        let batch = name_batch(ctx, &key)?.context(
             "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
              once and restore again; otherwise, nothing depends on the key",
         )?;
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
-        begin(node, reader.decryptor, &key, from, batch).await?;
+        begin(ctx, reader.decryptor, &key, from, batch).await?;
     }
     for (done, page) in (1..).zip(reader.pages(&key)) {
-        record(node, BackupWrite::RestorePage(name.clone(), page?)).await?;
+        record(ctx, BackupWrite::RestorePage(name.clone(), page?)).await?;
         if done % PROGRESS_PAGES == 0 {
             tracing::info!(domain = %name, done, pages = key.image.pages.len(), "restoring cards");
         }
     }
-    record(node, BackupWrite::Restored(name.clone())).await?;
+    record(ctx, BackupWrite::Restored(name.clone())).await?;
     hsm_backup::check_recovery_key(&key.image, reader.decryptor.id())?;
     let lost = hsm_backup::keys_without_backup(&key.image);
     let lost = if lost.is_empty() { String::new() } else { format!("; LOST, without a copy: {}", lost.join(", ")) };
@@ -214,17 +215,17 @@ async fn restore_key(
 
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
 /// `None` if no quorum certificate assigns the name to this key.
-fn name_batch(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
-    ensure!(record.home == *node.name(), "the key's home node is {}, not this node", record.home);
-    let known = node.hsm_keys.get(&record.name);
+fn name_batch(ctx: &HsmBackupContext, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
+    ensure!(record.home == *ctx.name(), "the key's home node is {}, not this node", record.home);
+    let known = ctx.hsm_keys.get(&record.name);
     if known.as_ref().is_some_and(|held| *held.record == *record && held.certificate.is_some()) {
         return Ok(Some(WriteBatch::default()));
     }
     let Some(signed) = &image.certificate else { return Ok(None) };
-    let is_free = known.is_none_or(|held| *held.record == *record) && node.keys.get(&record.name).is_none();
+    let is_free = known.is_none_or(|held| *held.record == *record) && ctx.keys.get(&record.name).is_none();
     ensure!(is_free, "the name of this key is another key's name on this node");
     let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
-    let certified = node.bundle().roster().verify_with_history(|then| certificate.verify(then));
+    let certified = ctx.bundle().roster().verify_with_history(|then| certificate.verify(then));
     ensure!(
         certified.as_ref() == Ok(record),
         "the key's quorum certificate does not verify against the current roster or its history"
@@ -232,19 +233,20 @@ fn name_batch(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::R
     let row =
         HsmKeyRow { record: image.record.clone(), intent: image.intent.clone(), certificate: Some(signed.clone()) };
     let writes = vec![Write::StateSync(StateSyncWrite::AdoptHsmKey { name: record.name.clone(), row, at: now() })];
-    Ok(Some(WriteBatch { writes, log_entries: vec![node.log_entry(EventBody::HsmKeyActive { certificate })] }))
+    Ok(Some(WriteBatch { writes, log_entries: vec![ctx.log_entry(EventBody::HsmKeyActive { certificate })] }))
 }
 
 /// Installs in the HSMs each `wanted` copy that is encrypted to the grant's recovery key. Returns the image with those
 /// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
 async fn install(
-    node: &Node,
+    ctx: &HsmBackupContext,
     opener: &dyn Decryptor,
     key: &KeyFile,
     wanted: impl Fn(&KeyCopy) -> bool,
 ) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
-    let recovery_key = &node
-        .backups
+    let recovery_key = &ctx
+        .backup
+        .backups()
         .target()
         .context("the node needs a [recovery] section in its configuration to restore this key")?
         .key;
@@ -259,42 +261,42 @@ async fn install(
         if recovery_key.id() != opener.id() {
             (copy.recovery_key, copy.carrier) = (recovery_key.id().0.to_vec(), recovery_key.encrypt(opened.expose())?);
         }
-        transfers.extend(install_in_hsms(node, key, *live, opened, copy).await?);
+        transfers.extend(install_in_hsms(ctx, key, *live, opened, copy).await?);
     }
     Ok((image, transfers))
 }
 
 /// Installs the keys in the HSMs, then stores everything except the cards.
 async fn begin(
-    node: &Node,
+    ctx: &HsmBackupContext,
     opener: &dyn Decryptor,
     key: &KeyFile,
     from: Former,
     mut batch: WriteBatch,
 ) -> anyhow::Result<()> {
     let Former { file, newest_at, .. } = from;
-    let (image, transfers) = install(node, opener, key, |_| true).await?;
+    let (image, transfers) = install(ctx, opener, key, |_| true).await?;
     let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
-    batch.log_entries.push(node.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
+    batch.log_entries.push(ctx.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
         key: name.clone(),
         file,
         versions,
     })));
     batch.writes.push(BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, transfers }.into());
-    Ok(commit(node, batch).await?)
+    Ok(commit(ctx, batch).await?)
 }
 
 /// Installs one key in the primary and standby HSMs, and checks it against the record. For a KEK with a standby,
 /// returns it wrapped under the transfer key.
 async fn install_in_hsms(
-    node: &Node,
+    ctx: &HsmBackupContext,
     file: &KeyFile,
     key: HomeKey,
     carrier: SecretBytes,
     copy: &KeyCopy,
 ) -> anyhow::Result<Option<(KekId, Vec<u8>)>> {
     const STANDBY_REJECTED: &str = "the standby HSM did not accept the key";
-    let installed = node.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
+    let installed = ctx.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
     let recorded =
         file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
     // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
@@ -306,16 +308,16 @@ async fn install_in_hsms(
     );
     match (key, installed.transfer) {
         (HomeKey::Kek(id), Some(transfer)) => {
-            let standby_value = node.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
+            let standby_value = ctx.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
             ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
             return Ok(Some((id, transfer)));
         }
         (HomeKey::Vault(key), Some(transfer)) => {
-            node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?
+            ctx.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?
         }
         (HomeKey::Signing(id, scheme), _) => {
             let probe = Digest::of(PROBE).0;
-            let signature = node.hsm.sign(id, scheme, probe.to_vec()).await?;
+            let signature = ctx.hsm.sign(id, scheme, probe.to_vec()).await?;
             let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
             ensure!(verifies, "a test signature by the key restored to the HSM does not match the recorded public key");
         }

@@ -2,10 +2,10 @@
 //! obsolete files.
 
 use super::writer::BackupWriter;
-use crate::node::backups::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
-use crate::node::now;
-use crate::node::vaults::Vaults;
+use crate::clock::now;
+use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
+use tally_domain::KekNumber;
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KeyName};
 use tally_recovery::drill::Outcome;
@@ -18,44 +18,60 @@ const LAG_MAX_MS: u64 = 30_000;
 const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
      everything that depends on this key, and retire this one";
 
+/// The facts about KEKs and token domains that the status shows. Those features depend on this one, so it cannot call
+/// them directly.
+pub trait KeyFacts: Send + Sync {
+    /// The number of a KEK's newest version.
+    fn last_kek_version(&self, kek: &KeyName) -> Option<KekNumber>;
+    /// Describes a token domain, if it is stored on this machine.
+    fn domain(&self, domain: &TokenDomain) -> Option<DomainFacts>;
+}
+
+/// The state of a token domain.
+pub struct DomainFacts {
+    pub state: DomainState,
+    /// False for a one-way domain.
+    pub can_rotate: bool,
+}
+
 /// Publishes the backup task's current state to the node's status.
 pub(super) fn report(writer: &BackupWriter) {
-    let node = &writer.node;
-    let mut former = node.backups.files();
+    let ctx = &writer.ctx;
+    let mut former = ctx.backup.backups().files();
     former.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
-    let mut own = node.hsm_keys.all();
-    own.retain(|held| held.record.home == *node.name() && node.retirements.get(&held.record.name).is_none());
-    own.retain(|held| domain(&node.vaults, &held.record).is_none_or(|(state, _)| state != DomainState::Deleted));
+    let mut own = ctx.hsm_keys.all();
+    own.retain(|held| held.record.home == *ctx.name() && ctx.retirements.get(&held.record.name).is_none());
+    own.retain(|held| domain(writer, &held.record).is_none_or(|domain| domain.state != DomainState::Deleted));
     for kind in [Kind::Kek, Kind::Domain, Kind::HsmSigningKey] {
         let item = |record: &HsmKeyRecord| BackupItem {
             name: record.name.to_string(),
-            version: node.keks.versions(&record.name).last().map_or(1, |last| last.number.0.into()),
+            version: writer.facts.last_kek_version(&record.name).map_or(1, |number| number.0.into()),
             state: state(writer, record, &former),
         };
         let items = own.iter().map(|held| &*held.record).filter(|record| kind_of(record) == kind).map(item);
-        node.backups.report(kind, items.collect(), Vec::new());
+        ctx.backup.backups().report(kind, items.collect(), Vec::new());
     }
-    node.backups.report(Kind::Manifest, Vec::new(), obsolete(writer, &former));
+    ctx.backup.backups().report(Kind::Manifest, Vec::new(), obsolete(writer, &former));
 }
 
 /// The state of a token domain on this machine, and whether its keys can be rotated.
-fn domain(vaults: &Vaults, record: &HsmKeyRecord) -> Option<(DomainState, bool)> {
+fn domain(writer: &BackupWriter, record: &HsmKeyRecord) -> Option<DomainFacts> {
     let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == Kind::Domain)?;
-    let loaded = vaults.load(&TokenDomain { tenant: record.tenant.clone(), name }).ok()?;
-    Some((loaded.state, loaded.mode().is_some()))
+    writer.facts.domain(&TokenDomain { tenant: record.tenant.clone(), name })
 }
 
 fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) -> BackupItemState {
     let (name, kind) = (&record.name, kind_of(record));
     let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
-    if writer.node.backups.target().is_none() {
+    if writer.ctx.backup.backups().target().is_none() {
         return missing("the node has no [recovery] in its configuration");
     }
     if let Some(fault) = &writer.fault {
         return missing(fault);
     }
     let Some(complete) = writer.complete.get(name) else {
-        let is_due = !writer.node.backups.inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
+        let is_due =
+            !writer.ctx.backup.backups().inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
         return match kind {
             _ if is_due => missing("the node is writing it"),
             _ if former.iter().any(|stored| stored.label.name == name.as_str()) => {
@@ -92,10 +108,10 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) 
 /// again.
 fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, String) {
     let name = &record.name;
-    match (kind_of(record), domain(&writer.node.vaults, record)) {
+    match (kind_of(record), domain(writer, record)) {
         (Kind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
-        (_, Some((_, true))) => (true, format!("`tally domain rotate {name} --shred`")),
-        (_, Some((_, false))) => (
+        (_, Some(DomainFacts { can_rotate: true, .. })) => (true, format!("`tally domain rotate {name} --shred`")),
+        (_, Some(DomainFacts { can_rotate: false, .. })) => (
             false,
             "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens"
                 .into(),
@@ -110,26 +126,33 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
     if former.is_empty() {
         return Vec::new();
     }
-    let key = writer.node.backups.key_id().map(|key| key.to_string());
-    let drill =
-        writer.node.backups.inventory().drill.1.as_ref().map(|drill| (drill.outcome, drill.recovery_key.clone()));
+    let key = writer.ctx.backup.backups().key_id().map(|key| key.to_string());
+    let drill = writer
+        .ctx
+        .backup
+        .backups()
+        .inventory()
+        .drill
+        .1
+        .as_ref()
+        .map(|drill| (drill.outcome, drill.recovery_key.clone()));
     let is_drilled = drill == key.map(|key| (Outcome::Passed, key));
     // A restore from an older copy does not replace the newest backup.
     let newest = super::restore::newest_manifest(&writer.machine, former);
-    let restores = writer.node.vaults.store.restores().unwrap_or_default().into_iter();
+    let restores = writer.ctx.vault_store.restores().unwrap_or_default().into_iter();
     let from_newest: HashSet<KeyName> =
         restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
     let is_replaced = |stored: &StoredBackup| {
         let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
         // A grant for copies under a former recovery key is made from the files under that key.
-        let same_key = Some(stored.recovery_key) == writer.node.backups.key_id();
+        let same_key = Some(stored.recovery_key) == writer.ctx.backup.backups().key_id();
         let complete = writer
             .complete
             .get(&name)
             .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
         let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
         let is_saved = writer.fault.is_none() && complete.is_some_and(|complete| complete.complete_at.is_some());
-        is_saved || writer.node.retirements.get(&name).is_some()
+        is_saved || writer.ctx.retirements.get(&name).is_some()
     };
     let all_replaced = former.iter().filter(|stored| stored.label.kind != Kind::Manifest).all(is_replaced);
     let obsolete = |stored: &StoredBackup| {

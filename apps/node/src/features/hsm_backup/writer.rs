@@ -1,11 +1,13 @@
 //! Keeps the backup directory in sync with the store. A round writes the changed pages of cards, then their key files,
 //! then the manifest. Only then does it destroy the replaced files. So the directory always holds one complete backup.
 
-use super::{record, status};
-use crate::backup;
-use crate::node::backups::StoredBackup;
-use crate::node::hsm_backups::Waiter;
-use crate::node::{Node, fresh_rng, now};
+use super::{KeyFacts, record, status};
+use crate::clock::now;
+use crate::features::backup;
+use crate::features::backup::state::StoredBackup;
+use crate::features::hsm_backup::HsmBackupContext;
+use crate::features::hsm_backup::state::Waiter;
+use crate::randomness::fresh_rng;
 use crate::telemetry::metrics::names;
 use crate::timings::{Task, timings};
 use anyhow::{Context as _, ensure};
@@ -42,7 +44,8 @@ pub(super) struct CompleteBackup {
 }
 
 pub(super) struct BackupWriter {
-    pub node: Arc<Node>,
+    pub ctx: Arc<HsmBackupContext>,
+    pub facts: Arc<dyn KeyFacts>,
     pub machine: Machine,
     pub tracked: Vec<TrackedKey>,
     pub complete: HashMap<KeyName, CompleteBackup>,
@@ -58,10 +61,11 @@ pub(super) struct BackupWriter {
 }
 
 /// Backs up until the runtime ends.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
     let mut writer = BackupWriter {
-        machine: Machine::new(node.boot.cluster.clone(), node.name().clone(), node.hsm.identity()),
-        node: node.clone(),
+        machine: Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity()),
+        ctx: ctx.clone(),
+        facts,
         tracked: Vec::new(),
         complete: HashMap::new(),
         fault: None,
@@ -70,11 +74,11 @@ pub async fn maintain(node: Arc<Node>) {
         next_generation: None,
         published: None,
     };
-    node.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], 0.0);
+    ctx.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], 0.0);
     let mut waiting = Vec::new();
     loop {
         // Collect the waiting requests before the round reads the store, so that the round includes their changes.
-        waiting.extend(node.hsm_backups.take_waiting());
+        waiting.extend(ctx.hsm_backups.take_waiting());
         waiting.retain(|(_, reply): &Waiter| !reply.is_closed());
         let outcome = writer.round(&mut waiting).await;
         let fault = outcome.as_ref().err().map(|error| format!("{error:#}"));
@@ -83,36 +87,36 @@ pub async fn maintain(node: Arc<Node>) {
         }
         writer.fault = fault;
         status::report(&writer);
-        node.metrics.count_round(Task::HsmBackup);
+        ctx.metrics.count_round(Task::HsmBackup);
         let pause = outcome.inspect_err(|_| waiting.clear()).unwrap_or(timings().hsm_backup);
-        let _late = tokio::time::timeout(pause, node.hsm_backups.wake.notified()).await;
+        let _late = tokio::time::timeout(pause, ctx.hsm_backups.wake.notified()).await;
     }
 }
 
 impl BackupWriter {
     /// Runs one backup round. Returns the pause before the next.
     async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
-        let (node, started_at) = (self.node.clone(), now());
-        if node.backups.target().is_none() {
+        let (ctx, started_at) = (self.ctx.clone(), now());
+        if ctx.backup.backups().target().is_none() {
             return Ok(timings().hsm_backup);
         }
-        ensure!(node.backups.inventory().fault.is_none(), "the backup directory is unusable");
-        if !node.backups.inventory().listed {
+        ensure!(ctx.backup.backups().inventory().fault.is_none(), "the backup directory is unusable");
+        if !ctx.backup.backups().inventory().listed {
             return Ok(CLEANUP_PAUSE);
         }
         self.check_not_newer_than_store().await?;
         let present: HashSet<Digest> = self.own_files().map(|stored| stored.digest).collect();
-        self.tracked = node.vaults.store.tracked_keys()?;
+        self.tracked = ctx.vault_store.tracked_keys()?;
         for key in self.tracked.clone() {
             if key.needs_maintenance {
-                record(&node, BackupWrite::Maintain(key.name.clone())).await?;
+                record(&ctx, BackupWrite::Maintain(key.name.clone())).await?;
             }
             let is_present = self.complete.get(&key.name).is_some_and(|complete| complete.files.is_subset(&present));
             if key.changed || key.needs_maintenance || !is_present || self.behind.contains(&key.name) {
                 self.save(&key.name, &present).await.with_context(|| format!("cannot back up `{}`", key.name))?;
             }
         }
-        self.tracked = node.vaults.store.tracked_keys()?;
+        self.tracked = ctx.vault_store.tracked_keys()?;
         self.publish(&present).await?;
         self.record_complete(started_at).await?;
         if !waiting.is_empty() {
@@ -123,7 +127,7 @@ impl BackupWriter {
         }
         let more = self.discard_replaced().await?;
         let outdated = more || self.tracked.iter().any(|key| key.needs_maintenance);
-        node.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], f64::from(u8::from(outdated)));
+        ctx.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], f64::from(u8::from(outdated)));
         Ok(match (more || !self.behind.is_empty(), outdated) {
             (true, _) => Duration::ZERO,
             (false, true) => CLEANUP_PAUSE,
@@ -133,17 +137,17 @@ impl BackupWriter {
 
     /// Whether this machine has written a file, under its present recovery key.
     pub fn owns(&self, stored: &StoredBackup) -> bool {
-        self.machine.matches_label(&stored.label) && Some(stored.recovery_key) == self.node.backups.key_id()
+        self.machine.matches_label(&stored.label) && Some(stored.recovery_key) == self.ctx.backup.backups().key_id()
     }
 
     fn own_files(&self) -> impl Iterator<Item = StoredBackup> {
-        self.node.backups.files().into_iter().filter(|stored| self.owns(stored))
+        self.ctx.backup.backups().files().into_iter().filter(|stored| self.owns(stored))
     }
 
     /// Fails if the backup directory is newer than the store, because it then holds the only copy of data that the
     /// store has lost. Key files carry the generation too, so a missing or unreadable manifest does not hide this.
     async fn check_not_newer_than_store(&self) -> anyhow::Result<()> {
-        let manifest = self.node.backups.find(&self.machine.manifest_label());
+        let manifest = self.ctx.backup.backups().find(&self.machine.manifest_label());
         if manifest.as_ref().zip(self.published.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last) {
             return Ok(());
         }
@@ -151,11 +155,12 @@ impl BackupWriter {
         let mut generation = of_keys.map(|stored| stored.label.version).max().unwrap_or(0);
         if let Some(stored) = manifest {
             let file =
-                backup::with_backup_dir(&self.node, move |_, target| Ok(target.backup_dir.read(&stored.file)?)).await?;
+                backup::with_backup_dir(&self.ctx.backup, move |_, target| Ok(target.backup_dir.read(&stored.file)?))
+                    .await?;
             generation = generation.max(Manifest::verify(&file).map_or(0, |(_, manifest)| manifest.generation));
         }
         ensure!(
-            generation <= self.node.vaults.store.backup_generation()?,
+            generation <= self.ctx.vault_store.backup_generation()?,
             "the backup is newer than this node's database and was left unchanged: restore it on a new machine, or \
              give this node an empty backup directory to continue without the later changes"
         );
@@ -165,12 +170,12 @@ impl BackupWriter {
     /// Writes a key's changed pages, and then the key file if no changed pages remain.
     async fn save(&mut self, name: &KeyName, present: &HashSet<Digest>) -> anyhow::Result<()> {
         self.behind.insert(name.clone());
-        let (node, key_name) = (self.node.clone(), name.clone());
-        let unsaved = tokio::task::spawn_blocking(move || node.vaults.store.unsaved(&key_name, PAGES_MAX)).await??;
+        let (ctx, key_name) = (self.ctx.clone(), name.clone());
+        let unsaved = tokio::task::spawn_blocking(move || ctx.vault_store.unsaved(&key_name, PAGES_MAX)).await??;
         let mut pages = Vec::new();
         for (number, changes, page) in unsaved.pages {
             let draft = self.machine.page_draft(name, number, &page, &mut fresh_rng());
-            pages.push((number, SavedFile { digest: backup::store(&self.node, draft).await?.digest, changes }));
+            pages.push((number, SavedFile { digest: backup::store(&self.ctx.backup, draft).await?.digest, changes }));
         }
         let mut complete = None;
         if let Some((changes, mut image)) = unsaved.key {
@@ -185,11 +190,11 @@ impl BackupWriter {
                 complete = Some(self.write_key(image, changes).await?);
             } else {
                 tracing::warn!(key = %name, pages = lost.len(), "the backup directory is missing pages of cards; writing them again");
-                record(&self.node, BackupWrite::Lost { name: name.clone(), pages: lost }).await?;
+                record(&self.ctx, BackupWrite::Lost { name: name.clone(), pages: lost }).await?;
             }
         }
         let (key, complete) = complete.unzip();
-        record(&self.node, BackupWrite::Saved { name: name.clone(), pages, key }).await?;
+        record(&self.ctx, BackupWrite::Saved { name: name.clone(), pages, key }).await?;
         if let Some(complete) = complete {
             self.complete.insert(name.clone(), complete);
             self.behind.remove(name);
@@ -201,11 +206,11 @@ impl BackupWriter {
         let record = HsmKeyRecord::from_bytes(&image.record)?;
         let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
         let (generation, recovery_key) =
-            (self.generation().await?, self.node.backups.key_id().context("no recovery key")?);
+            (self.generation().await?, self.ctx.backup.backups().key_id().context("no recovery key")?);
         let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
         let (without_copy, recovery_key_check) =
             (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
-        let digest = backup::store(&self.node, draft).await?.digest;
+        let digest = backup::store(&self.ctx.backup, draft).await?.digest;
         let files = image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([digest]).collect();
         let complete_at = self.complete.get(&record.name).and_then(|before| before.complete_at);
         Ok((
@@ -220,8 +225,8 @@ impl BackupWriter {
         if let Some(next) = self.next_generation {
             return Ok(next);
         }
-        let next = self.node.vaults.store.backup_generation()?.saturating_add(1);
-        record(&self.node, BackupWrite::Generation(next)).await?;
+        let next = self.ctx.vault_store.backup_generation()?.saturating_add(1);
+        record(&self.ctx, BackupWrite::Generation(next)).await?;
         Ok(*self.next_generation.insert(next))
     }
 
@@ -236,8 +241,8 @@ impl BackupWriter {
         let generation = self.generation().await?;
         self.next_generation = None;
         let manifest = Manifest { generation, created_at: now(), keys };
-        let draft = self.machine.manifest_draft(&manifest, self.node.boot.key(), self.node.boot.cert());
-        self.published = Some((backup::store(&self.node, draft).await?.digest, manifest.keys));
+        let draft = self.machine.manifest_draft(&manifest, self.ctx.boot.key(), self.ctx.boot.cert());
+        self.published = Some((backup::store(&self.ctx.backup, draft).await?.digest, manifest.keys));
         Ok(())
     }
 
@@ -246,14 +251,14 @@ impl BackupWriter {
         let copies = self.complete.values().flat_map(|complete| &complete.copies);
         let new: Vec<_> = copies.filter(|object| !self.verified.contains(*object)).copied().collect();
         if !new.is_empty() {
-            record(&self.node, BackupWrite::Verified(new.clone())).await?;
+            record(&self.ctx, BackupWrite::Verified(new.clone())).await?;
             self.verified.extend(new);
         }
         for (_, complete) in self.complete.iter_mut().filter(|(name, _)| !self.behind.contains(*name)) {
             complete.complete_at = Some(started_at);
         }
         if self.behind.is_empty() {
-            self.node.hsm_backups.record_complete(started_at);
+            self.ctx.hsm_backups.record_complete(started_at);
         }
         Ok(())
     }
@@ -269,7 +274,7 @@ impl BackupWriter {
         let replaced: Vec<StoredBackup> = self.own_files().filter(is_replaced).take(DISCARDED_MAX).collect();
         let more = replaced.len() == DISCARDED_MAX;
         for stored in replaced {
-            backup::discard(&self.node, stored.file).await?;
+            backup::discard(&self.ctx.backup, stored.file).await?;
         }
         Ok(more)
     }

@@ -1,10 +1,11 @@
 //! Maintains KEKs in the background: destroys versions that are due for destruction, and copies keys to the standby
 //! HSM. A frozen KEK is skipped until the freeze is lifted.
 
-use crate::disk::commit;
-use crate::node::backoff::Backoff;
-use crate::node::keks::Transfer;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::kek::KekContext;
+use crate::features::kek::state::Transfer;
+use crate::state::backoff::Backoff;
+use crate::state::disk::commit;
 use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::ports::hsm::HsmError;
@@ -23,26 +24,26 @@ pub struct KekMaintenance {
 
 impl KekMaintenance {
     /// Runs one round. Failed work is retried in later rounds, with backoff.
-    pub async fn round(&mut self, node: &Arc<Node>) {
+    pub async fn round(&mut self, ctx: &Arc<KekContext>) {
         if self.destructions.is_due(Instant::now()) {
-            self.destroy_due(node).await;
+            self.destroy_due(ctx).await;
         }
         if self.transfers.is_due(Instant::now()) {
-            self.transfer(node).await;
+            self.transfer(ctx).await;
         }
     }
 
-    async fn destroy_due(&mut self, node: &Arc<Node>) {
-        for (kek, version) in node.keks.all() {
+    async fn destroy_due(&mut self, ctx: &Arc<KekContext>) {
+        for (kek, version) in ctx.keks.all() {
             let due = match version.state {
                 KekState::PendingDestruction { at } => at <= now(),
                 KekState::Destroying => true,
                 KekState::Enabled | KekState::Disabled | KekState::Destroyed => false,
             };
-            if !due || node.freezes.ledger().check(&kek).is_err() {
+            if !due || ctx.freezes.ledger().check(&kek).is_err() {
                 continue;
             }
-            if let Err(error) = destroy_version(node, &kek, version).await {
+            if let Err(error) = destroy_version(ctx, &kek, version).await {
                 if self.destructions.record_failure(&error, Instant::now()) {
                     tracing::error!(kek = %kek, version = %version.number, error, "cannot destroy a KEK version yet; retrying");
                 }
@@ -54,12 +55,12 @@ impl KekMaintenance {
         }
     }
 
-    async fn transfer(&mut self, node: &Arc<Node>) {
+    async fn transfer(&mut self, ctx: &Arc<KekContext>) {
         for _ in 0..TRANSFERS_MAX {
-            let unfrozen = |kek: &KeyName| node.freezes.ledger().check(kek).is_ok();
-            let Some(transfer) = node.keks.untransferred(unfrozen) else { break };
+            let unfrozen = |kek: &KeyName| ctx.freezes.ledger().check(kek).is_ok();
+            let Some(transfer) = ctx.keks.untransferred(unfrozen) else { break };
             let (kek, version) = (transfer.kek.clone(), transfer.version.number);
-            match copy_to_standby(node, transfer).await {
+            match copy_to_standby(ctx, transfer).await {
                 Ok(()) if self.transfers.record_success() => {
                     tracing::info!("the standby HSM accepts KEK versions again")
                 }
@@ -77,42 +78,42 @@ impl KekMaintenance {
 
 /// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records
 /// completion. The sequence is repeated after a crash, which is safe because destroying a missing key succeeds.
-async fn destroy_version(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
-    let _changing = node.keks.change_lock().await;
+async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
+    let _changing = ctx.keks.change_lock().await;
     // The destruction may have been cancelled while this task waited for the lock.
-    let current = node.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
+    let current = ctx.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
     let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
     let reason_of = |refusal: Refusal| refusal.reason.as_str().to_owned();
-    let version = apply_event(node, kek, version, KekEvent::Destroying).await.map_err(reason_of)?;
+    let version = apply_event(ctx, kek, version, KekEvent::Destroying).await.map_err(reason_of)?;
     if version.state != KekState::Destroying {
         return Ok(());
     }
     // The freeze may have come after the write above; it still stops the destruction.
-    node.freezes.ledger().check(kek).map_err(reason_of)?;
-    node.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
-    node.keks.mark_transferred(version.id);
-    apply_event(node, kek, version, KekEvent::Destroyed).await.map_err(reason_of)?;
+    ctx.freezes.ledger().check(kek).map_err(reason_of)?;
+    ctx.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
+    ctx.keks.mark_transferred(version.id);
+    apply_event(ctx, kek, version, KekEvent::Destroyed).await.map_err(reason_of)?;
     tracing::info!(kek = %kek, version = %version.number, "the KEK version was destroyed");
     Ok(())
 }
 
 /// Stores an event of a version and returns the new version, or the old one if the event does not apply to it.
 async fn apply_event(
-    node: &Arc<Node>,
+    ctx: &Arc<KekContext>,
     kek: &KeyName,
     version: KekVersion,
     event: KekEvent,
 ) -> Result<KekVersion, Refusal> {
-    let Some((batch, next)) = destroy_batch(kek, &version, event, &node.boot, now()) else { return Ok(version) };
-    commit(node, batch).await?;
-    node.keks.put(kek, next, None);
+    let Some((batch, next)) = destroy_batch(kek, &version, event, &ctx.boot, now()) else { return Ok(version) };
+    commit(ctx, batch).await?;
+    ctx.keks.put(kek, next, None);
     Ok(next)
 }
 
 /// Copies a key to the standby HSM and compares the check values.
-async fn copy_to_standby(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmError> {
+async fn copy_to_standby(ctx: &Arc<KekContext>, transfer: Transfer) -> Result<(), HsmError> {
     let Transfer { kek, version, wrapped } = transfer;
-    match node.hsm.replicate_kek(version.id, wrapped).await {
+    match ctx.hsm.replicate_kek(version.id, wrapped).await {
         Ok(check_value) if check_value == version.check_value => {
             tracing::info!(kek = %kek, version = %version.number, "the KEK version was copied to the standby HSM");
         }
@@ -125,6 +126,6 @@ async fn copy_to_standby(node: &Arc<Node>, transfer: Transfer) -> Result<(), Hsm
         }
         Err(error) => return Err(error),
     }
-    node.keks.mark_transferred(version.id);
+    ctx.keks.mark_transferred(version.id);
     Ok(())
 }

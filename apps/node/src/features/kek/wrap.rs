@@ -1,12 +1,12 @@
 //! Wraps and unwraps with this node's KEKs. One write batch stores the caller, the decision and the outcome. If the
 //! node crashes before that write, the HSM's output has not left the node, and the work is done again.
 
-use crate::disk::commit;
-use crate::hsm_backup;
-use crate::kek::with_kek;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::kek::{KekContext, with_kek};
+use crate::net::wire::reply;
 use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
-use crate::wire::reply;
+use crate::state::disk::commit;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,26 +23,29 @@ use tally_signer::wrap::{AttachedData, Job, WrapOperation, admit_wrap, returns_p
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
-pub async fn call(call: Call, action: Action, attached: AttachedData) -> Result<Reply, Refusal> {
+pub async fn call(ctx: Arc<KekContext>, call: Call, action: Action, attached: AttachedData) -> Result<Reply, Refusal> {
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
     let request = call.verify(action).await?;
-    pipeline::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?))
-        .await
+    pipeline::run(&ctx, request, |ctx, opened, previous| {
+        admit(ctx, opened, previous, attached.take().ok_or(Reason::Bug)?)
+    })
+    .await
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
-    with_kek(node, opened, |opened, kek| {
+fn admit(ctx: &KekContext, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
+    with_kek(ctx, opened, |opened, kek| {
         // The answers to all four calls have these fields in common.
         let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
         let previous = previous.as_ref().map(|b| b.wrapped.as_slice());
-        Ok((admit_wrap(opened, kek, attached, previous, node.name(), &node.bundle(), now())?, Wrap))
+        Ok((admit_wrap(opened, kek, attached, previous, ctx.name(), &ctx.bundle(), now())?, Wrap))
     })
 }
 
 struct Wrap;
 
 impl Work for Wrap {
+    type Context = KekContext;
     type Operation = WrapOperation;
     type Response = Reply;
 
@@ -51,13 +54,13 @@ impl Work for Wrap {
     const TIME_MAX: Duration = Duration::from_secs(20);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &KekContext, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok((!returns_plaintext(intent)).then(|| Reply { message: result.to_vec(), secret: None }))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<KekContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
@@ -67,22 +70,22 @@ impl Work for Wrap {
         | Job::Encrypt { params: under, .. }
         | Job::Reencrypt { to: under, .. } = &job
         {
-            hsm_backup::wait_until_verified(node, &kek, under.kek).await?;
+            hsm_backup::wait_until_verified(&ctx.hsm_backup, &kek, under.kek).await?;
         }
-        let Output { sealed, plaintext } = call_hsm(node, job).await?;
+        let Output { sealed, plaintext } = call_hsm(ctx, job).await?;
         let done = match (&running.previous_result, sealed, &plaintext) {
             (Some(result), _, Some(again)) => {
                 in_progress.check(again)?;
                 // There is nothing to write, but an empty write batch still fails if the KEK was frozen during the HSM
                 // call.
-                commit(node, unless_frozen(WriteBatch::default(), &kek)).await?;
+                commit(ctx, unless_frozen(WriteBatch::default(), &kek)).await?;
                 return Ok(Reply { message: result.clone(), secret: plaintext });
             }
             (_, Some(sealed), _) => in_progress.with_ciphertext(sealed),
             (_, None, Some(opened)) => in_progress.verified(opened)?,
             (_, None, None) => return Err(Reason::Bug.into()),
         };
-        running.record(done.batch(&node.boot, now())).await?;
+        running.record(done.batch(&ctx.boot, now())).await?;
         Ok(Reply { message: done.to_bytes(), secret: plaintext })
     }
 
@@ -97,19 +100,19 @@ struct Output {
     plaintext: Option<SecretBytes>,
 }
 
-async fn call_hsm(node: &Node, job: Job) -> Result<Output, Refusal> {
+async fn call_hsm(ctx: &KekContext, job: Job) -> Result<Output, Refusal> {
     let outcome = match job {
-        Job::Generate { bytes, params: under, plaintext } => node
+        Job::Generate { bytes, params: under, plaintext } => ctx
             .hsm
             .generate_data_key(bytes, under)
             .await
             .map(|key| Output { sealed: Some(key.sealed), plaintext: plaintext.then_some(key.plaintext) }),
-        Job::Encrypt { plaintext, params: under } => sealed(node.hsm.wrap(under, plaintext).await),
+        Job::Encrypt { plaintext, params: under } => sealed(ctx.hsm.wrap(under, plaintext).await),
         Job::Decrypt { sealed, params: under } => {
-            let plaintext = node.hsm.unwrap(under, sealed).await;
+            let plaintext = ctx.hsm.unwrap(under, sealed).await;
             plaintext.map(|plaintext| Output { sealed: None, plaintext: Some(plaintext) })
         }
-        Job::Reencrypt { sealed: bytes, from, to } => sealed(node.hsm.rewrap(from, bytes, to).await),
+        Job::Reencrypt { sealed: bytes, from, to } => sealed(ctx.hsm.rewrap(from, bytes, to).await),
     };
     outcome.map_err(|error| match error {
         // The caller's bytes are at fault, not the HSM.

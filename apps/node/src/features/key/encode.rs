@@ -1,8 +1,8 @@
 //! Converts keys and KEKs to the wire types that clients see.
 
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::keys::KeyEntry;
-use crate::wire::signed_message_out;
+use crate::net::wire::signed_message_out;
+use crate::state::hsm_keys::HsmKeyEntry;
+use crate::state::keys::KeyEntry;
 use tally_chains::bitcoin::{self, AddressType};
 use tally_chains::{Wallet, solana};
 use tally_domain::key::KeyCertificate;

@@ -1,16 +1,14 @@
 //! Creates a key in this node's HSM: a signing key, a KEK or a token domain. The node admits the request, generates the
 //! key and records its name. A majority of nodes must then record the same name. `names` implements the peers' side.
 
-use crate::disk::commit;
-use crate::hsm_backup;
-use crate::kek;
-use crate::key::names;
-use crate::log::history;
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::key::{KeyContext, names};
+use crate::features::log::history;
+use crate::features::{hsm_backup, kek, vault};
+use crate::net::wire::reply;
 use crate::pipeline::{self, Admitted, Request, RunningRequest, Work, majority};
-use crate::vault;
-use crate::wire::reply;
+use crate::state::disk::commit;
+use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::Digest;
@@ -34,53 +32,53 @@ const HSM_ATTEMPTS_MAX: u32 = 5;
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the client wants the key at another node: this node then logs nothing.
-pub async fn create(request: Request) -> Result<(HsmKeyEntry, String), Refusal> {
-    let node = request.node.clone();
-    let (held, rule) = pipeline::run(request, admit).await?;
+pub async fn create(ctx: Arc<KeyContext>, request: Request) -> Result<(HsmKeyEntry, String), Refusal> {
+    let (held, rule) = pipeline::run(&ctx, request, admit).await?;
     // Wait for the backup again, so that it includes the quorum certificate.
-    hsm_backup::wait_until_saved(&node, &held.record.name).await?;
+    hsm_backup::wait_until_saved(&ctx.hsm_backup, &held.record.name).await?;
     Ok((held, rule))
 }
 
 /// Admits the request if the name is free or already belongs to this request's key.
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
+fn admit(ctx: &KeyContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
     let intent = opened.intent();
     let own = |held: &HsmKeyEntry| (&held.record.tenant, held.record.request_id) == (&intent.tenant, intent.request_id);
-    let free = node.keys.get(&intent.key).is_none() && node.hsm_keys.get(&intent.key).is_none_or(|held| own(&held));
-    let conflict = (!free || node.retirements.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
-    Ok((admit_create_hsm(opened, conflict, node.name(), &node.freezes.ledger(), &node.bundle(), now())?, CreateHsmKey))
+    let free = ctx.keys.get(&intent.key).is_none() && ctx.hsm_keys.get(&intent.key).is_none_or(|held| own(&held));
+    let conflict = (!free || ctx.retirements.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
+    Ok((admit_create_hsm(opened, conflict, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
 }
 
 struct CreateHsmKey;
 
 impl Work for CreateHsmKey {
+    type Context = KeyContext;
     type Operation = RequestedKey;
     type Response = (HsmKeyEntry, String);
 
     const TIME_MAX: Duration = super::CREATE_DEADLINE;
 
-    fn repeat(node: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let held = node.hsm_keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        Ok(Some((held, history::permitting_rule(node, &intent.tenant, intent.request_id)?)))
+    fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        let held = ctx.hsm_keys.get(&intent.key).ok_or(Reason::Tampered)?;
+        Ok(Some((held, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<KeyContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let record = match node.hsm_keys.get(&started.intent().key) {
+        let record = match ctx.hsm_keys.get(&started.intent().key) {
             Some(held) => (*held.record).clone(),
-            None => generate_and_register(node, &started).await?,
+            None => generate_and_register(ctx, &started).await?,
         };
-        hsm_backup::wait_until_saved(node, &record.name).await?;
-        let certificate = certify(node, started.verified(), &record).await?;
-        running.complete(activate_batch(&record, &certificate, &node.boot, now()), record.to_bytes()).await?;
+        hsm_backup::wait_until_saved(&ctx.hsm_backup, &record.name).await?;
+        let certificate = certify(ctx, started.verified(), &record).await?;
+        running.complete(activate_batch(&record, &certificate, &ctx.boot, now()), record.to_bytes()).await?;
         tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
-        let held = node.hsm_keys.put(record, Some(certificate));
-        let (node, active) = (node.clone(), held.clone());
-        tokio::spawn(async move { names::announce(&node, &active).await });
+        let held = ctx.hsm_keys.put(record, Some(certificate));
+        let (ctx, active) = (ctx.clone(), held.clone());
+        tokio::spawn(async move { names::announce(&ctx, &active).await });
         Ok((held, started.rule().to_owned()))
     }
 
@@ -91,50 +89,50 @@ impl Work for CreateHsmKey {
 
 /// Generates the key in the HSM and records its name on this node.
 async fn generate_and_register(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     started: &ClearedPermit<RequestedKey>,
 ) -> Result<HsmKeyRecord, Refusal> {
     match started.operation() {
         RequestedKey::Signing(spec) => {
-            let public_key = signing_key(node, started.object(), spec.scheme).await?;
-            let record = started.record(Material::Signing(public_key), &node.boot)?;
-            let mut batch = register_name_batch(started.verified(), &record, &node.boot, now());
-            if node.vaults.store.key_copy(&started.object().0)?.is_some() {
+            let public_key = signing_key(ctx, started.object(), spec.scheme).await?;
+            let record = started.record(Material::Signing(public_key), &ctx.boot)?;
+            let mut batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
+            if ctx.vault.vaults().store.key_copy(&started.object().0)?.is_some() {
                 batch.writes.push(BackupWrite::Maintain(record.name.clone()).into());
             }
-            commit(node, batch).await?;
-            node.hsm_keys.put(record.clone(), None);
+            commit(ctx, batch).await?;
+            ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }
         RequestedKey::Kek { .. } => {
-            let (id, created) = kek::create_in_hsm(node).await?;
-            let record = started.record(Material::Kek { id, check_value: created.check_value }, &node.boot)?;
+            let (id, created) = kek::create_in_hsm(&ctx.kek).await?;
+            let record = started.record(Material::Kek { id, check_value: created.check_value }, &ctx.boot)?;
             let version = new_version(KekNumber::FIRST, id, &created, now());
-            let batch = register_name_batch(started.verified(), &record, &node.boot, now());
+            let batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
             let transfer = created.transfer.clone();
-            let batch = with_first_version(batch, started.verified(), &version, transfer, &node.boot, now());
-            commit(node, batch).await?;
-            node.keks.put(&record.name, version, created.transfer);
-            node.hsm_keys.put(record.clone(), None);
+            let batch = with_first_version(batch, started.verified(), &version, transfer, &ctx.boot, now());
+            commit(ctx, batch).await?;
+            ctx.kek.keks().put(&record.name, version, created.transfer);
+            ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }
         RequestedKey::TokenDomain(checked) => {
             let record =
-                started.record(Material::Tokens { spec: Digest::of(&checked.spec().to_bytes()) }, &node.boot)?;
-            let new = vault::first_keys(node, checked, &record.name, now()).await?;
-            let mut batch = register_name_batch(started.verified(), &record, &node.boot, now());
+                started.record(Material::Tokens { spec: Digest::of(&checked.spec().to_bytes()) }, &ctx.boot)?;
+            let new = vault::first_keys(&ctx.vault, checked, &record.name, now()).await?;
+            let mut batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
             batch.writes.push(Write::Vault(VaultWrite::PutDomain(new)));
-            commit(node, unless_frozen(batch, &record.name)).await?;
-            node.hsm_keys.put(record.clone(), None);
+            commit(ctx, unless_frozen(batch, &record.name)).await?;
+            ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }
     }
 }
 
-async fn signing_key(node: &Arc<Node>, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Refusal> {
+async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Refusal> {
     let mut outcome = Err(HsmError::Busy);
     for _ in 0..HSM_ATTEMPTS_MAX {
-        outcome = hsm_backup::create::signing_key(node, id, scheme).await?;
+        outcome = hsm_backup::create::signing_key(&ctx.hsm_backup, id, scheme).await?;
         if !matches!(outcome, Err(HsmError::Deadline { .. })) {
             break;
         }
@@ -144,20 +142,20 @@ async fn signing_key(node: &Arc<Node>, id: ObjectId, scheme: HsmScheme) -> Resul
 
 /// Collects signed messages from a majority of nodes, including this one, that the name belongs to this key.
 async fn certify(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     opened: &VerifiedIntent,
     record: &HsmKeyRecord,
 ) -> Result<HsmKeyCertificate, Refusal> {
-    let own = record.sign(node.boot.key(), node.boot.cert());
+    let own = record.sign(ctx.boot.key(), ctx.boot.cert());
     let announcement = &names::request(opened.envelope(), std::slice::from_ref(&own));
     let request_vote = |peer| async move {
-        Ok(node
+        Ok(ctx
             .peers
             .call_with_probe(&peer, |mut p| async move { p.announce_key(announcement.clone()).await })
             .await?
             .statement)
     };
-    let statements = majority::collect(node, own, request_vote, |statement, roster| {
+    let statements = majority::collect(ctx, own, request_vote, |statement, roster| {
         HsmKeyRecord::verify(statement, roster)
             .ok()
             .and_then(|(by, peer_record)| (peer_record == *record).then_some(by))

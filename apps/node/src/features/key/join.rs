@@ -1,11 +1,9 @@
 //! Takes part in threshold key generations that other nodes lead. This node admits each request independently.
 
-use crate::bundle;
-use crate::key;
-use crate::net::deadline;
-use crate::node::Node;
+use crate::features::bundle;
+use crate::features::key::{self, KeyContext};
+use crate::net::{deadline, wire};
 use crate::pipeline::{self, Request};
-use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::key::KeyState;
@@ -18,26 +16,26 @@ use tracing::Instrument as _;
 /// # Errors
 /// A [`Refusal`].
 pub async fn propose_key(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     leader: NodeName,
     proposal: v1::ProposeKeyRequest,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
-    bundle::leader_bundle::check(node, &leader, &proposal.bundle_digest).await?;
-    let (request, guard) = Request::from_leader(node, leader, proposal.intent).await?;
-    if let Some(held) = node.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
-        return key::certificate_for(node, &request.opened, &held);
+    bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
+    let (request, guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
+    if let Some(held) = ctx.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
+        return key::certificate_for(ctx, &request.opened, &held);
     }
-    let permit = pipeline::join(&request, key::admit).await?;
-    let members = key::members(node)?;
+    let permit = pipeline::join(ctx, &request, key::admit).await?;
+    let members = key::members(ctx)?;
     let proposed: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
     if members.names().iter().map(NodeName::as_str).ne(proposed) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
     }
     deadline::check()?;
-    let slot = node.sessions.open(wire::session(&proposal.session)?, &members)?;
-    let node = node.clone();
+    let slot = ctx.sign.sessions().open(wire::session(&proposal.session)?, &members)?;
+    let ctx = ctx.clone();
     let work = async move {
-        let outcome = key::participate(&node, slot, members, permit).await;
+        let outcome = key::participate(&ctx, slot, members, permit).await;
         if let Err(failed) = outcome {
             tracing::warn!(reason = failed.refusal.reason.as_str(), "key generation failed");
         }
@@ -51,16 +49,16 @@ pub async fn propose_key(
 ///
 /// # Errors
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
-pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
+pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
     // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
-    if let Some(certificate) = node.retirements.get(&name).and_then(|_| node.hsm_keys.get(&name)?.certificate) {
+    if let Some(certificate) = ctx.retirements.get(&name).and_then(|_| ctx.hsm_keys.get(&name)?.certificate) {
         return Ok(v1::FetchKeyResponse {
             certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
         });
     }
-    let row = node.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
-    let active = node.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
+    let row = ctx.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
+    let active = ctx.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
     let certificate =
         tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;

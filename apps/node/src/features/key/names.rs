@@ -1,12 +1,12 @@
 //! Registers the names of HSM keys across the cluster. The home node announces the name. Every other node assigns a
 //! name to only one key, permanently. Once a majority has signed, the home node distributes the quorum certificate.
 
-use crate::disk::commit;
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::{Node, now};
-use crate::request;
-use crate::request::decisions;
-use crate::wire;
+use crate::clock::now;
+use crate::features::key::KeyContext;
+use crate::net::wire;
+use crate::pipeline::request::{self, decisions};
+use crate::state::disk::commit;
+use crate::state::hsm_keys::HsmKeyEntry;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
@@ -35,18 +35,18 @@ pub fn request(intent: &Envelope, statements: &[SignedMessage]) -> v1::AnnounceK
 /// # Errors
 /// `KEY_EXISTS`, `PROTOCOL_VIOLATION`, or why the intent is refused.
 pub async fn on_announcement(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     from: NodeName,
     request: v1::AnnounceKeyRequest,
 ) -> Result<v1::AnnounceKeyResponse, Refusal> {
-    let bundle = node.bundle();
+    let bundle = ctx.bundle();
     let roster = bundle.roster();
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
     let origin = Origin::Peer(from.clone());
     if request.statements.len() > roster.max_nodes() {
         return Err(bad());
     }
-    let opened = request::verify_forwarded(node, request.intent, &origin).await?;
+    let opened = request::verify_forwarded(ctx, request.intent, &origin).await?;
     tracing::Span::current().record("request", opened.intent().request_id.to_string());
     let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_in).collect();
     let first = statements.first().ok_or_else(bad)?;
@@ -61,68 +61,68 @@ pub async fn on_announcement(
     {
         return Err(bad());
     }
-    let held = assign_name(node, &opened, &record, origin).await?;
+    let held = assign_name(ctx, &opened, &record, origin).await?;
     if let Some(certificate) = certificate.filter(|_| held.state() == KeyState::Pending) {
-        commit(node, activate_batch(&record, &certificate, &node.boot, now())).await?;
-        node.hsm_keys.put(record.clone(), Some(certificate));
+        commit(ctx, activate_batch(&record, &certificate, &ctx.boot, now())).await?;
+        ctx.hsm_keys.put(record.clone(), Some(certificate));
     }
-    let statement = record.sign(node.boot.key(), node.boot.cert());
+    let statement = record.sign(ctx.boot.key(), ctx.boot.cert());
     Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_out(&statement)) })
 }
 
 /// Durably assigns the name to the key, unless the key already has it.
 async fn assign_name(
-    node: &Arc<Node>,
+    ctx: &Arc<KeyContext>,
     opened: &VerifiedIntent,
     record: &HsmKeyRecord,
     origin: Origin,
 ) -> Result<HsmKeyEntry, Refusal> {
-    request::look_up_key(node, &record.name).await;
-    let other_retired = node.retirements.is_other_key(&record.name, Digest::of(&record.to_bytes()));
-    match node.hsm_keys.get(&record.name) {
+    request::look_up_key(ctx, &record.name).await;
+    let other_retired = ctx.retirements.is_other_key(&record.name, Digest::of(&record.to_bytes()));
+    match ctx.hsm_keys.get(&record.name) {
         Some(held) if *held.record == *record => return Ok(held),
-        None if node.keys.get(&record.name).is_none() && !other_retired => {}
+        None if ctx.keys.get(&record.name).is_none() && !other_retired => {}
         _ => {
             tracing::warn!(key = %record.name, home = %record.home, "the announced key's name belongs to another key on this node");
             return Err(Reason::KeyExists.into());
         }
     }
-    let mut batch = register_name_batch(opened, record, &node.boot, now());
-    batch.log_entries.insert(0, decisions::received(node, opened, origin));
-    commit(node, batch).await?;
-    Ok(node.hsm_keys.put(record.clone(), None))
+    let mut batch = register_name_batch(opened, record, &ctx.boot, now());
+    batch.log_entries.insert(0, decisions::received(ctx, opened, origin));
+    commit(ctx, batch).await?;
+    Ok(ctx.hsm_keys.put(record.clone(), None))
 }
 
 /// Announces this node's active keys to reachable peers that have not acknowledged them since this start.
-pub async fn gossip_names(node: &Arc<Node>) {
-    let own = node.hsm_keys.all().into_iter().filter(|held| held.record.home == *node.name());
+pub async fn gossip_names(ctx: &Arc<KeyContext>) {
+    let own = ctx.hsm_keys.all().into_iter().filter(|held| held.record.home == *ctx.name());
     let unacknowledged = |held: &HsmKeyEntry| {
         held.certificate.is_some()
-            && reachable(node).any(|peer| !node.hsm_keys.has_acknowledged(&held.record.name, &peer))
+            && reachable(ctx).any(|peer| !ctx.hsm_keys.has_acknowledged(&held.record.name, &peer))
     };
     for held in own.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
-        announce(node, &held).await;
+        announce(ctx, &held).await;
     }
 }
 
 /// Announces one active key to the reachable peers that have not acknowledged it.
-pub async fn announce(node: &Arc<Node>, held: &HsmKeyEntry) {
+pub async fn announce(ctx: &Arc<KeyContext>, held: &HsmKeyEntry) {
     let (Some(certificate), name) = (&held.certificate, &held.record.name) else { return };
-    let request = match stored_intent(node, held) {
-        Ok(intent) => request(&intent, &home_first(node, held, certificate)),
+    let request = match stored_intent(ctx, held) {
+        Ok(intent) => request(&intent, &home_first(ctx, held, certificate)),
         Err(refusal) => return tracing::error!(key = %name, %refusal, "the key cannot be announced"),
     };
     let unacknowledged: Vec<NodeName> =
-        reachable(node).filter(|peer| !node.hsm_keys.has_acknowledged(name, peer)).collect();
+        reachable(ctx).filter(|peer| !ctx.hsm_keys.has_acknowledged(name, peer)).collect();
     for peer in unacknowledged {
         let request = request.clone();
-        match node.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {
-            Ok(_) => node.hsm_keys.record_ack(name, &peer),
+        match ctx.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {
+            Ok(_) => ctx.hsm_keys.record_ack(name, &peer),
             Err(refusal) => {
                 // A peer that has assigned the name to another key always refuses. It is asked again only after a
                 // restart.
                 if refusal.reason == Reason::KeyExists {
-                    node.hsm_keys.record_ack(name, &peer);
+                    ctx.hsm_keys.record_ack(name, &peer);
                 }
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept the key's announcement");
             }
@@ -130,14 +130,14 @@ pub async fn announce(node: &Arc<Node>, held: &HsmKeyEntry) {
     }
 }
 
-fn reachable(node: &Node) -> impl Iterator<Item = NodeName> {
-    node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable)
+fn reachable(ctx: &KeyContext) -> impl Iterator<Item = NodeName> {
+    ctx.peers.by_reachability().into_iter().filter(|peer| ctx.peers.status(peer).reachable)
 }
 
 /// Returns the quorum certificate's signed messages with the home node's first, as an announcement requires.
-fn home_first(node: &Node, held: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
+fn home_first(ctx: &KeyContext, held: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
     let by_home = |statement: &SignedMessage| {
-        node.bundle()
+        ctx.bundle()
             .roster()
             .verify_with_history(|then| HsmKeyRecord::verify(statement, then))
             .is_ok_and(|(by, _)| by == held.record.home)
@@ -147,7 +147,7 @@ fn home_first(node: &Node, held: &HsmKeyEntry, certificate: &HsmKeyCertificate) 
     statements
 }
 
-fn stored_intent(node: &Node, held: &HsmKeyEntry) -> Result<Envelope, Refusal> {
-    let row = node.store.hsm_key(&held.record.name)?.ok_or(Reason::Tampered)?;
+fn stored_intent(ctx: &KeyContext, held: &HsmKeyEntry) -> Result<Envelope, Refusal> {
+    let row = ctx.store.hsm_key(&held.record.name)?.ok_or(Reason::Tampered)?;
     Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered.into())
 }

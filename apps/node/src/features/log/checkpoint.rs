@@ -1,9 +1,9 @@
 //! Checkpoints of this node's log, signed by its HSM identity.
 
-use crate::disk::commit;
-use crate::node::Node;
-use crate::node::checkpoints::CheckpointState;
-use crate::wire::reply;
+use crate::features::log::LogContext;
+use crate::features::log::state::CheckpointState;
+use crate::net::wire::reply;
+use crate::state::disk::commit;
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_domain::ports::store::{CheckpointRow, Write, WriteBatch};
@@ -16,29 +16,29 @@ const READ_BATCH: u32 = 512;
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier cannot be parsed.
-pub async fn note(node: &Node) -> Result<(u64, String), Refusal> {
-    note_with_sequence(node).await.map(|(size, note, _)| (size, note))
+pub async fn note(ctx: &LogContext) -> Result<(u64, String), Refusal> {
+    note_with_sequence(ctx).await.map(|(size, note, _)| (size, note))
 }
 
 /// As [`note`], with a sequence number that increases with every checkpoint handed out since startup.
 ///
 /// # Errors
 /// As [`note`].
-pub async fn note_with_sequence(node: &Node) -> Result<(u64, String, u64), Refusal> {
-    let mut guard = node.checkpoints.last.lock().await;
+pub async fn note_with_sequence(ctx: &LogContext) -> Result<(u64, String, u64), Refusal> {
+    let mut guard = ctx.checkpoints.last.lock().await;
     let loaded = match guard.take() {
         Some(last) => last,
-        None => load(node)?,
+        None => load(ctx)?,
     };
     // Put the state back before the next await, so that a caller that disconnects cannot reset the counter.
     let last = guard.insert(loaded);
-    let outcome = advance(last, node).await;
+    let outcome = advance(last, ctx).await;
     last.sequence += 1;
     outcome.map(|(size, note)| (size, note, last.sequence))
 }
 
-fn load(node: &Node) -> Result<CheckpointState, Refusal> {
-    match node.store.checkpoint()? {
+fn load(ctx: &LogContext) -> Result<CheckpointState, Refusal> {
+    match ctx.store.checkpoint()? {
         None => Ok(CheckpointState { frontier: Frontier::default(), note: None, sequence: 0 }),
         Some(CheckpointRow { size, note, frontier }) => {
             let frontier = Frontier::from_bytes(&frontier).map_err(|_| Reason::Tampered)?;
@@ -47,15 +47,15 @@ fn load(node: &Node) -> Result<CheckpointState, Refusal> {
     }
 }
 
-async fn advance(last: &mut CheckpointState, node: &Node) -> Result<(u64, String), Refusal> {
-    let target = node.store.log_size()?;
+async fn advance(last: &mut CheckpointState, ctx: &LogContext) -> Result<(u64, String), Refusal> {
+    let target = ctx.store.log_size()?;
     while last.frontier.size() < target {
-        let leaves = node.store.log_entries(last.frontier.size(), READ_BATCH)?;
+        let leaves = ctx.store.log_entries(last.frontier.size(), READ_BATCH)?;
         if leaves.is_empty() {
             return Err(Reason::Tampered.into());
         }
         let hashes = leaves.iter().map(|leaf| leaf_hash(leaf)).collect();
-        node.checkpoints.tail().append(&mut last.frontier, hashes);
+        ctx.checkpoints.tail().append(&mut last.frontier, hashes);
     }
     let size = last.frontier.size();
     if let Some((signed, note)) = &last.note
@@ -63,11 +63,11 @@ async fn advance(last: &mut CheckpointState, node: &Node) -> Result<(u64, String
     {
         return Ok((*signed, note.clone()));
     }
-    let checkpoint = Checkpoint::of(&node.boot.cluster, node.name(), &last.frontier);
-    let signature = node.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::from_hsm_error(&e))?;
-    let note = checkpoint.with_signature(&checkpoint.origin, &node.hsm.identity(), &signature);
+    let checkpoint = Checkpoint::of(&ctx.boot.cluster, ctx.name(), &last.frontier);
+    let signature = ctx.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::from_hsm_error(&e))?;
+    let note = checkpoint.with_signature(&checkpoint.origin, &ctx.hsm.identity(), &signature);
     let write = Write::Checkpoint { size, note: note.clone(), frontier: last.frontier.to_bytes() };
-    commit(node, WriteBatch { writes: vec![write], log_entries: Vec::new() }).await?;
+    commit(ctx, WriteBatch { writes: vec![write], log_entries: Vec::new() }).await?;
     last.note = Some((size, note.clone()));
     Ok((size, note))
 }

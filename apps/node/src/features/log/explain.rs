@@ -1,10 +1,10 @@
 //! Explains this node's decisions on a request from its own audit log, and reports the request's status.
 
-use crate::bundle;
-use crate::bundle::simulate::{DetailLevel, buckets_out, evaluation, evaluation_out};
-use crate::log::history;
-use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::bundle;
+use crate::features::bundle::simulate::{DetailLevel, buckets_out, evaluation, evaluation_out};
+use crate::features::log::LogContext;
+use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use std::sync::Arc;
 use tally_audit::event::{Origin, Verdict};
 use tally_domain::approval;
@@ -41,17 +41,17 @@ struct LoggedApproval {
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn explain(
-    node: &Node,
+    ctx: &LogContext,
     row: &RequestRow,
     is_pending: bool,
     visibility: DetailLevel,
 ) -> Result<v1::ExplainResponse, Refusal> {
     let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
-    let RequestHistory { decisions, approvals, last } = request_history(node, tenant, request, row, visibility)?;
+    let RequestHistory { decisions, approvals, last } = request_history(ctx, tenant, request, row, visibility)?;
     let evaluation = last.and_then(|(intent, digest, bundle, time)| {
-        let (bundle, time) = if is_pending { (node.bundle(), now()) } else { (bundle_of(node, bundle)?, time) };
+        let (bundle, time) = if is_pending { (ctx.bundle(), now()) } else { (bundle_of(ctx, bundle)?, time) };
         let envelopes: Vec<_> = approvals.iter().map(|logged_approval| logged_approval.envelope.clone()).collect();
-        evaluation(node, &intent, ApprovalInput::Signed(digest, &envelopes), &bundle, time).ok()?
+        evaluation(&ctx.bundles, &intent, ApprovalInput::Signed(digest, &envelopes), &bundle, time).ok()?
     });
     let void_reason = |logged_approval: &LoggedApproval| {
         let found = evaluation.as_ref()?.verdicts.iter().find(|(approval, _)| *approval == logged_approval.approval)?;
@@ -65,7 +65,7 @@ pub fn explain(
 }
 
 fn request_history(
-    node: &Node,
+    ctx: &LogContext,
     tenant: &Tenant,
     request: RequestId,
     row: &RequestRow,
@@ -73,10 +73,10 @@ fn request_history(
 ) -> Result<RequestHistory, Refusal> {
     let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
     let mut request_history = RequestHistory { decisions: Vec::new(), approvals: Vec::new(), last: None };
-    scan_requests(node, first, history::size(node)?, |entry| {
+    scan_requests(ctx, first, history::size(ctx)?, |entry| {
         let more = entry.time <= last;
         if more && entry.tenant == *tenant && entry.request == request {
-            request_history.add(node, entry, visibility);
+            request_history.add(ctx, entry, visibility);
         }
         Ok(more)
     })?;
@@ -84,7 +84,7 @@ fn request_history(
 }
 
 impl RequestHistory {
-    fn add(&mut self, node: &Node, entry: RequestEntry, visibility: DetailLevel) {
+    fn add(&mut self, ctx: &LogContext, entry: RequestEntry, visibility: DetailLevel) {
         let RequestEntry { index, time, event, .. } = entry;
         match event {
             RequestEvent::Approval(signed) => {
@@ -92,7 +92,7 @@ impl RequestHistory {
                 self.approvals.push(LoggedApproval { index, time, approval, envelope });
             }
             RequestEvent::Decided(logged) => {
-                self.decisions.push(self.decision_to_proto(node, index, time, &logged, visibility));
+                self.decisions.push(self.decision_to_proto(ctx, index, time, &logged, visibility));
                 if let Some(intent) = logged.intent {
                     self.last = Some((intent, logged.digest, logged.bundle, time));
                 }
@@ -103,7 +103,7 @@ impl RequestHistory {
 
     fn decision_to_proto(
         &self,
-        node: &Node,
+        ctx: &LogContext,
         index: u64,
         time: UnixMillis,
         logged: &LoggedDecision,
@@ -129,12 +129,13 @@ impl RequestHistory {
         };
         if visibility == DetailLevel::Rules {
             (out.rule, out.condition) = (rule, condition);
-            let bundle = bundle_of(node, logged.bundle);
+            let bundle = bundle_of(ctx, logged.bundle);
             let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
             let approvals = ApprovalInput::Signed(logged.digest, &envelopes);
             let reevaluated = logged.intent.as_ref().zip(bundle.as_deref());
-            let reevaluated = reevaluated
-                .and_then(|(intent, bundle)| Some((evaluation(node, intent, approvals, bundle, time).ok()??, bundle)));
+            let reevaluated = reevaluated.and_then(|(intent, bundle)| {
+                Some((evaluation(&ctx.bundles, intent, approvals, bundle, time).ok()??, bundle))
+            });
             let buckets = reevaluated.as_ref().map(|(evaluation, _)| evaluation.buckets.as_slice()).unwrap_or_default();
             out.limits = buckets_out(bundle.as_deref(), buckets, &logged.limits);
             out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, visibility));
@@ -148,9 +149,9 @@ impl RequestHistory {
     }
 }
 
-fn bundle_of(node: &Node, digest: Digest) -> Option<Arc<Bundle>> {
-    let active = node.bundle();
-    if active.digest() == digest { Some(active) } else { bundle::load_stored(node, &digest).ok() }
+fn bundle_of(ctx: &LogContext, digest: Digest) -> Option<Arc<Bundle>> {
+    let active = ctx.bundle();
+    if active.digest() == digest { Some(active) } else { bundle::load_stored(&ctx.bundles, &digest).ok() }
 }
 
 fn approval_to_proto(logged_approval: &LoggedApproval, void_reason: String) -> v1::Heard {
@@ -172,8 +173,8 @@ fn approval_to_proto(logged_approval: &LoggedApproval, void_reason: String) -> v
 ///
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn find_request(node: &Node, tenant: &Tenant, request: RequestId) -> Result<RequestRow, Refusal> {
-    let row = node.store.request(tenant, &request)?;
+pub fn find_request(ctx: &LogContext, tenant: &Tenant, request: RequestId) -> Result<RequestRow, Refusal> {
+    let row = ctx.store.request(tenant, &request)?;
     row.ok_or_else(|| Reason::RequestNotFound.into())
 }
 

@@ -1,7 +1,7 @@
 //! Reads the history of requests from this node's own audit log.
 
 use crate::net::deadline;
-use crate::node::Node;
+use crate::state::Core;
 use tally_audit::event::{BucketSnapshot, Event, EventBody, Origin, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
@@ -64,17 +64,17 @@ struct ReceivedIntent {
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `visit`.
 pub fn scan_requests(
-    node: &Node,
+    ctx: &Core,
     since: UnixMillis,
     end: u64,
     mut visit: impl FnMut(RequestEntry) -> Result<bool, Refusal>,
 ) -> Result<(), Refusal> {
-    let mut next = first_since(node, since)?;
+    let mut next = first_since(ctx, since)?;
     // The log has an intent just before the decision on it.
     let mut last: Option<ReceivedIntent> = None;
     while next < end {
         let count = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
-        let entries = node.store.log_entries(next, count)?;
+        let entries = ctx.store.log_entries(next, count)?;
         if entries.is_empty() {
             return Ok(());
         }
@@ -95,8 +95,8 @@ pub fn scan_requests(
 ///
 /// # Errors
 /// `STORAGE`.
-pub fn size(node: &Node) -> Result<u64, Refusal> {
-    Ok(node.store.log_size()?)
+pub fn size(ctx: &Core) -> Result<u64, Refusal> {
+    Ok(ctx.store.log_size()?)
 }
 
 fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Option<RequestEntry> {
@@ -136,12 +136,12 @@ fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Opti
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn permitting_rule(node: &Node, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
-    let row = node.store.request(tenant, &request)?.ok_or(Reason::Tampered)?;
+pub fn permitting_rule(ctx: &Core, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
+    let row = ctx.store.request(tenant, &request)?.ok_or(Reason::Tampered)?;
     let mut last = String::new();
     let longest_ms = u64::try_from(deadline::CALL_MAX.as_millis()).unwrap_or(u64::MAX);
     let since = row.reserved_id.at.max(row.updated_at.minus(longest_ms));
-    scan_requests(node, since, size(node)?, |entry| {
+    scan_requests(ctx, since, size(ctx)?, |entry| {
         let more = entry.time <= row.updated_at;
         if more
             && entry.tenant == *tenant
@@ -161,11 +161,11 @@ pub fn permitting_rule(node: &Node, tenant: &Tenant, request: RequestId) -> Resu
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn first_since(node: &Node, since: UnixMillis) -> Result<u64, Refusal> {
-    let (mut low, mut high) = (0, size(node)?);
+pub fn first_since(ctx: &Core, since: UnixMillis) -> Result<u64, Refusal> {
+    let (mut low, mut high) = (0, size(ctx)?);
     while low < high {
         let middle = low + (high - low) / 2;
-        let entries = node.store.log_entries(middle, 1)?;
+        let entries = ctx.store.log_entries(middle, 1)?;
         let entry = entries.first().ok_or(Reason::Tampered)?;
         let time = Event::from_entry(entry).map_err(|_| Reason::Tampered)?.time;
         if time < since { low = middle + 1 } else { high = middle }

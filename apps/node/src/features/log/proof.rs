@@ -1,6 +1,6 @@
 //! Merkle proofs for this node's own audit log: the root of any prefix, and the proof that the whole log extends it.
 
-use crate::node::Node;
+use crate::features::log::LogContext;
 use std::ops::Range;
 use tally_audit::merkle::{Frontier, consistency_ranges, leaf_hash};
 use tally_domain::{Digest, Reason, Refusal};
@@ -17,10 +17,10 @@ const PROOF_LEAVES_MAX: u64 = 1 << 18;
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn root(node: &Node, size: u64) -> Result<Digest, Refusal> {
-    let mut frontier = nearest_frontier(node, size)?;
+pub async fn root(ctx: &LogContext, size: u64) -> Result<Digest, Refusal> {
+    let mut frontier = nearest_frontier(ctx, size)?;
     let remaining = frontier.size()..size;
-    append(node, &mut frontier, remaining).await?;
+    append(ctx, &mut frontier, remaining).await?;
     Ok(frontier.root())
 }
 
@@ -28,8 +28,8 @@ pub async fn root(node: &Node, size: u64) -> Result<Digest, Refusal> {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn leaf(node: &Node, index: u64) -> Result<Option<Digest>, Refusal> {
-    let leaves = node.store.log_entries(index, 1)?;
+pub fn leaf(ctx: &LogContext, index: u64) -> Result<Option<Digest>, Refusal> {
+    let leaves = ctx.store.log_entries(index, 1)?;
     Ok(leaves.first().map(|leaf| leaf_hash(leaf)))
 }
 
@@ -38,16 +38,16 @@ pub fn leaf(node: &Node, index: u64) -> Result<Option<Digest>, Refusal> {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogProof>, Refusal> {
+pub async fn proof(ctx: &LogContext, from: u64, size: u64) -> Result<Option<v1::LogProof>, Refusal> {
     if from == 0 || from >= size {
         return Ok(Some(v1::LogProof { from: from.min(size), hashes: Vec::new() }));
     }
-    let mut frontier = nearest_frontier(node, from)?;
+    let mut frontier = nearest_frontier(ctx, from)?;
     if size - frontier.size() > PROOF_LEAVES_MAX {
         return Ok(None);
     }
     let remaining = frontier.size()..from;
-    append(node, &mut frontier, remaining).await?;
+    append(ctx, &mut frontier, remaining).await?;
     let subtrees = frontier.subtrees();
     let mut hashes = Vec::new();
     for leaves in consistency_ranges(from, size) {
@@ -55,7 +55,7 @@ pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogPr
             Some(subtree) => subtree.root,
             None => {
                 let mut read = Frontier::new();
-                append(node, &mut read, leaves).await?;
+                append(ctx, &mut read, leaves).await?;
                 read.root()
             }
         };
@@ -65,20 +65,20 @@ pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogPr
 }
 
 /// The longest known frontier over at most `size` leaves.
-fn nearest_frontier(node: &Node, size: u64) -> Result<Frontier, Refusal> {
-    if let Some(exact) = node.checkpoints.tail().frontier(size) {
+fn nearest_frontier(ctx: &LogContext, size: u64) -> Result<Frontier, Refusal> {
+    if let Some(exact) = ctx.checkpoints.tail().frontier(size) {
         return Ok(exact);
     }
     let read = |bytes: &[u8]| Frontier::from_bytes(bytes).map_err(|_| Refusal::from(Reason::Tampered));
-    let old = node.store.old_frontier(size)?;
+    let old = ctx.store.old_frontier(size)?;
     let old = old.map_or(Ok(Frontier::new()), |bytes| read(&bytes))?;
-    let last = node.store.checkpoint()?;
+    let last = ctx.store.checkpoint()?;
     let last = last.map_or(Ok(Frontier::new()), |row| read(&row.frontier))?.before(size);
     Ok(if last.size() > old.size() { last } else { old })
 }
 
-async fn append(node: &Node, frontier: &mut Frontier, leaves: Range<u64>) -> Result<(), Refusal> {
-    let cached = node.checkpoints.tail().hashes(&leaves);
+async fn append(ctx: &LogContext, frontier: &mut Frontier, leaves: Range<u64>) -> Result<(), Refusal> {
+    let cached = ctx.checkpoints.tail().hashes(&leaves);
     if let Some(hashes) = cached {
         hashes.into_iter().for_each(|hash| frontier.append(hash));
         return Ok(());
@@ -86,7 +86,7 @@ async fn append(node: &Node, frontier: &mut Frontier, leaves: Range<u64>) -> Res
     let mut next = leaves.start;
     while next < leaves.end {
         let limit = u32::try_from(leaves.end - next).unwrap_or(READ_BATCH).min(READ_BATCH);
-        let read = node.store.log_entries(next, limit)?;
+        let read = ctx.store.log_entries(next, limit)?;
         if read.is_empty() {
             return Err(Reason::Tampered.into());
         }

@@ -5,12 +5,11 @@
 mod timeline;
 mod windows;
 
-use crate::bundle::simulate::{buckets_out, codes, evaluation, missing, rules};
-use crate::log::history;
-use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
+use crate::features::bundle::simulate::{buckets_out, codes, evaluation, missing, rules};
+use crate::features::log::LogContext;
+use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::net::caller::Caller;
-use crate::node::Node;
-use crate::request::auditors::check_still_auditor;
+use crate::pipeline::request::auditors::check_still_auditor;
 use std::sync::Arc;
 use tally_audit::event::BucketSnapshot;
 use tally_domain::reservation::horizon_ms;
@@ -43,7 +42,7 @@ struct DraftDecision {
 }
 
 struct Replay<'a> {
-    node: &'a Node,
+    ctx: &'a LogContext,
     draft: &'a Bundle,
     windows: Windows,
     counts: v1::ReplayCounts,
@@ -55,17 +54,17 @@ struct Replay<'a> {
 /// # Errors
 /// `STORAGE`, `TAMPERED`; `ACL`, `UNKNOWN_CLIENT` when the caller is no longer an auditor.
 pub fn replay(
-    node: &Node,
+    ctx: &LogContext,
     draft: &Arc<Bundle>,
     since: UnixMillis,
     caller: &Caller,
     out: &mpsc::Sender<Result<v1::ReplayResponse, Status>>,
 ) -> Result<v1::ReplayCounts, Refusal> {
-    let counts = replay_with(node, draft, since, |change| {
-        check_still_auditor(node, caller)?;
+    let counts = replay_with(ctx, draft, since, |change| {
+        check_still_auditor(ctx, caller)?;
         Ok(out.blocking_send(Ok(v1::ReplayResponse { part: Some(Part::Change(change)) })).is_ok())
     })?;
-    check_still_auditor(node, caller).map(|()| counts)
+    check_still_auditor(ctx, caller).map(|()| counts)
 }
 
 /// Passes each decision that the draft changes to `on_change`, until that returns `false`. This blocks.
@@ -73,17 +72,17 @@ pub fn replay(
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `on_change`.
 pub fn replay_with(
-    node: &Node,
+    ctx: &LogContext,
     draft: &Arc<Bundle>,
     since: UnixMillis,
     mut on_change: impl FnMut(v1::ReplayChange) -> Result<bool, Refusal>,
 ) -> Result<v1::ReplayCounts, Refusal> {
     let longest_ms = draft.limit_summaries().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
     // Fix the end now, so that later log entries do not change any request's history.
-    let (from, end) = (since.minus(longest_ms), history::size(node)?);
-    let timelines = collect_timelines(node, from, end)?;
-    let mut replay = Replay { node, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
-    scan_requests(node, from, end, |entry| {
+    let (from, end) = (since.minus(longest_ms), history::size(ctx)?);
+    let timelines = collect_timelines(ctx, from, end)?;
+    let mut replay = Replay { ctx, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
+    scan_requests(ctx, from, end, |entry| {
         let timeline = timelines.get(&(entry.tenant.clone(), entry.request));
         let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else {
             return Ok(true);
@@ -148,7 +147,8 @@ impl Replay<'_> {
         let (approved, rejected) = timeline.approvers(logged.digest, entry.time);
         let approvals = ApprovalInput::Assumed { approved: &approved, rejected: &rejected };
         let denied = |reason: Reason| Outcome { verdict: "deny", reason: reason.as_str().into(), rule: String::new() };
-        let evaluation = match evaluation(self.node, logged.intent.as_ref()?, approvals, self.draft, entry.time) {
+        let evaluation = match evaluation(&self.ctx.bundles, logged.intent.as_ref()?, approvals, self.draft, entry.time)
+        {
             Ok(evaluation) => evaluation?,
             // The draft's roster no longer has the client: that is a denial, too.
             Err(refused) if refused.reason == Reason::UnknownClient => {

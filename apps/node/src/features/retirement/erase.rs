@@ -1,12 +1,13 @@
 //! Erases this node's material of a key whose destruction is certified: the share and its sealing key, or the HSM key.
 //! Every step is idempotent, and the key counts as destroyed only after the last one, so a crash leaves nothing behind.
 
-use crate::disk::commit;
-use crate::node::Node;
-use crate::node::retirements::RetiredKey;
-use crate::peers::retirements::own_record;
+use crate::features::retirement::RetirementContext;
+use crate::features::retirement::gossip::own_record;
+use crate::features::shares::cleanup;
+use crate::net::wire::{self, reply};
+use crate::state::disk::commit;
+use crate::state::retirements::RetiredKey;
 use crate::timings::{Task, timings};
-use crate::wire::{self, reply};
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
@@ -17,18 +18,18 @@ use tally_domain::{HsmKeyRecord, KeyName, Reason, Refusal};
 use tally_proto::v1;
 
 /// Finishes certified destructions, until the runtime ends.
-pub async fn maintain(node: Arc<Node>) {
+pub async fn maintain(ctx: Arc<RetirementContext>) {
     loop {
         let mut pause = timings().erase;
-        for retired in node.retirements.all() {
-            if let Err(refusal) = erase(&node, &retired.vote.key).await
+        for retired in ctx.retirements.all() {
+            if let Err(refusal) = erase(&ctx, &retired.vote.key).await
                 && refusal.reason != Reason::Frozen
             {
                 tracing::warn!(key = %retired.vote.key, %refusal, "a key that is to be destroyed is not erased yet");
                 pause = timings().erase_retry;
             }
         }
-        node.metrics.count_round(Task::Erase);
+        ctx.metrics.count_round(Task::Erase);
         tokio::time::sleep(pause).await;
     }
 }
@@ -38,45 +39,44 @@ pub async fn maintain(node: Arc<Node>) {
 /// # Errors
 /// `FROZEN`, `HSM`, `STORAGE`; `KEY_EXISTS` when the name belongs to a different key on this node; `KEY_NOT_FOUND`
 /// while no node supplies the key's record.
-pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
-    let due = || node.retirements.get(key).filter(|retired| retired.state == RetirementState::Destroying);
+pub async fn erase(ctx: &RetirementContext, key: &KeyName) -> Result<(), Refusal> {
+    let due = || ctx.retirements.get(key).filter(|retired| retired.state == RetirementState::Destroying);
     if due().is_none() {
         return Ok(());
     }
-    let _erasing = node.retirements.erase_lock.lock().await;
+    let _erasing = ctx.erase_lock.lock().await;
     let Some(retired) = due() else { return Ok(()) };
     // Verify the quorum certificate again. It may come from disk, and editing a row must not be enough to destroy a
     // key.
-    let vote = node
+    let vote = ctx
         .bundle()
         .roster()
         .verify_with_history(|then| retired.certificate.verify(then))
         .map_err(|_| Reason::Tampered)?;
-    let record = match own_record(node, &vote)? {
+    let record = match own_record(ctx, &vote)? {
         Some(record) => record,
-        None => fetch_record(node, &vote).await.ok_or(Reason::KeyNotFound)?,
+        None => fetch_record(ctx, &vote).await.ok_or(Reason::KeyNotFound)?,
     };
     let batch =
         |write, entries| WriteBatch { writes: vec![Write::Retirement(key.clone(), write)], log_entries: entries };
     // The store rejects this write during a freeze, which also protects the key in the HSM.
-    commit(node, batch(RetirementWrite::EraseShare, Vec::new())).await?;
-    destroy_in_hsm(node, &record).await?;
-    super::shares::cleanup::erase_old(node, key).await?;
-    let store = node.vaults.store.clone();
+    commit(ctx, batch(RetirementWrite::EraseShare, Vec::new())).await?;
+    destroy_in_hsm(ctx, &record).await?;
+    cleanup::erase_old(&ctx.shares, key).await?;
+    let store = ctx.vault_store.clone();
     tokio::task::spawn_blocking(move || store.purge_wal()).await.map_err(|_| Reason::Bug)??;
-    commit(node, batch(RetirementWrite::Erased, vec![node.log_entry(EventBody::KeyErased { key: key.clone() })]))
-        .await?;
+    commit(ctx, batch(RetirementWrite::Erased, vec![ctx.log_entry(EventBody::KeyErased { key: key.clone() })])).await?;
     tracing::warn!(%key, "this node has erased its material of the key");
-    node.retirements.put(RetiredKey { state: RetirementState::Destroyed, ..RetiredKey::clone(&retired) });
+    ctx.retirements.put(RetiredKey { state: RetirementState::Destroyed, ..RetiredKey::clone(&retired) });
     Ok(())
 }
 
 /// Fetches the key's record from any peer and checks it against the certified digest. A node restored from an older
 /// database has no record, although its HSM may still hold the key.
-async fn fetch_record(node: &Node, vote: &RetirementVote) -> Option<Vec<u8>> {
-    for peer in node.peers.by_reachability() {
+async fn fetch_record(ctx: &RetirementContext, vote: &RetirementVote) -> Option<Vec<u8>> {
+    for peer in ctx.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: vote.key.to_string() };
-        let response = node.peers.call_with_probe(&peer, |mut p| async move { p.fetch_key(request).await }).await;
+        let response = ctx.peers.call_with_probe(&peer, |mut p| async move { p.fetch_key(request).await }).await;
         let signed = response.ok().and_then(|mut response| wire::signed_message_in(response.certificate.pop()?).signed);
         if let Some(signed) = signed.filter(|signed| key_digest(&signed.payload) == vote.record) {
             return Some(signed.payload);
@@ -86,14 +86,14 @@ async fn fetch_record(node: &Node, vote: &RetirementVote) -> Option<Vec<u8>> {
 }
 
 /// Destroys the key's objects in the HSM, unless the record shows that this HSM has none.
-async fn destroy_in_hsm(node: &Node, record: &[u8]) -> Result<(), Refusal> {
+async fn destroy_in_hsm(ctx: &RetirementContext, record: &[u8]) -> Result<(), Refusal> {
     let outcome = match (KeyRecord::from_bytes(record), HsmKeyRecord::from_bytes(record)) {
         // Without its sealing key, the share cannot be decrypted from any copy of the database.
-        (Ok(key), _) if key.participants.contains(node.name()) => {
-            node.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await
+        (Ok(key), _) if key.participants.contains(ctx.name()) => {
+            ctx.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await
         }
-        (_, Ok(key)) if key.home == *node.name() => {
-            node.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await
+        (_, Ok(key)) if key.home == *ctx.name() => {
+            ctx.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await
         }
         (Ok(_), _) | (_, Ok(_)) => Ok(()),
         (Err(_), Err(_)) => return Err(Reason::Tampered.into()),

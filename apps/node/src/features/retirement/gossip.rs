@@ -2,12 +2,13 @@
 //! certificates. A node that was unreachable, or was restored from an older copy, therefore fetches them before it
 //! serves.
 
-use crate::disk::commit;
-use crate::freeze;
-use crate::node::retirements::RetiredKey;
-use crate::node::{Node, now};
-use crate::request;
-use crate::wire;
+use crate::clock::now;
+use crate::features::freeze;
+use crate::features::retirement::RetirementContext;
+use crate::net::wire;
+use crate::pipeline::request;
+use crate::state::disk::commit;
+use crate::state::retirements::RetiredKey;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
@@ -24,55 +25,59 @@ const PAGE_SIZE: usize = 8;
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`; as [`own_record`].
-pub async fn receive(node: &Arc<Node>, certificate: RetirementCertificate) -> Result<KeyName, Refusal> {
+pub async fn receive(ctx: &Arc<RetirementContext>, certificate: RetirementCertificate) -> Result<KeyName, Refusal> {
     let claimed = certificate.claimed().map_err(|_| violation())?;
-    if is_known(node, &claimed) {
+    if is_known(ctx, &claimed) {
         return Ok(claimed.key);
     }
-    let vote = certificate.verify(node.bundle().roster()).map_err(|_| violation())?;
-    store(node, vote, certificate).await
+    let vote = certificate.verify(ctx.bundle().roster()).map_err(|_| violation())?;
+    store(ctx, vote, certificate).await
 }
 
 /// As [`receive`], for a certificate from a peer's list, which may be of an earlier roster.
-pub(super) async fn receive_listed(
-    node: &Arc<Node>,
+pub async fn receive_listed(
+    ctx: &Arc<RetirementContext>,
     peer: &NodeName,
     certificate: RetirementCertificate,
 ) -> Result<(), Refusal> {
-    if is_known(node, &certificate.claimed().map_err(|_| violation())?) {
+    if is_known(ctx, &certificate.claimed().map_err(|_| violation())?) {
         return Ok(());
     }
-    let verified = node.vouchers.verify(node.bundle().roster(), peer, &certificate.votes, |r| certificate.verify(r));
+    let verified = ctx.vouchers.verify(ctx.bundle().roster(), peer, &certificate.votes, |r| certificate.verify(r));
     let Some(vote) = verified.map_err(|_| violation())? else { return Ok(()) };
-    store(node, vote, certificate).await.map(drop)
+    store(ctx, vote, certificate).await.map(drop)
 }
 
-fn is_known(node: &Node, vote: &RetirementVote) -> bool {
-    node.retirements.get(&vote.key).is_some_and(|e| e.vote.record == vote.record && e.state >= vote.stage.certified())
+fn is_known(ctx: &RetirementContext, vote: &RetirementVote) -> bool {
+    ctx.retirements.get(&vote.key).is_some_and(|e| e.vote.record == vote.record && e.state >= vote.stage.certified())
 }
 
-async fn store(node: &Arc<Node>, vote: RetirementVote, certificate: RetirementCertificate) -> Result<KeyName, Refusal> {
+async fn store(
+    ctx: &Arc<RetirementContext>,
+    vote: RetirementVote,
+    certificate: RetirementCertificate,
+) -> Result<KeyName, Refusal> {
     let (key, retirement) = (vote.key.clone(), vote.stage);
-    request::look_up_key(node, &key).await;
-    let _learning = node.retirements.write_lock.lock().await;
-    if is_known(node, &vote) {
+    request::look_up_key(ctx, &key).await;
+    let _lock = ctx.write_lock.lock().await;
+    if is_known(ctx, &vote) {
         return Ok(key);
     }
-    own_record(node, &vote)?;
+    own_record(ctx, &vote)?;
     let mut writes = vec![Write::Retirement(
         key.clone(),
         RetirementWrite::Certified { stage: retirement, certificate: certificate.encode_to_vec() },
     )];
     let (tenant, request) = (vote.tenant.clone(), vote.request_id);
-    if node.store.request(&tenant, &request)?.is_some_and(|row| row.reserved_id.intent_digest == vote.intent) {
+    if ctx.store.request(&tenant, &request)?.is_some_and(|row| row.reserved_id.intent_digest == vote.intent) {
         writes.push(Write::Complete { tenant, request, result: vote.to_bytes(), at: now() });
     }
-    let entries = vec![node.log_entry(EventBody::RetirementCertified { certificate: certificate.clone() })];
-    commit(node, WriteBatch { writes, log_entries: entries }).await?;
+    let entries = vec![ctx.log_entry(EventBody::RetirementCertified { certificate: certificate.clone() })];
+    commit(ctx, WriteBatch { writes, log_entries: entries }).await?;
     tracing::warn!(%key, state = retirement.certified().as_str(), "a key's retirement or destruction was certified");
-    node.freezes.record_retirement(key.clone());
-    node.keys.drop_share(&key);
-    node.retirements.put(RetiredKey { state: retirement.certified(), vote, certificate });
+    ctx.freezes.record_retirement(key.clone());
+    ctx.keys.drop_share(&key);
+    ctx.retirements.put(RetiredKey { state: retirement.certified(), vote, certificate });
     Ok(key)
 }
 
@@ -82,12 +87,12 @@ async fn store(node: &Arc<Node>, vote: RetirementVote, certificate: RetirementCe
 ///
 /// # Errors
 /// `KEY_EXISTS` when the name is another key's here; `STORAGE`.
-pub fn own_record(node: &Node, vote: &RetirementVote) -> Result<Option<Vec<u8>>, Refusal> {
+pub fn own_record(ctx: &RetirementContext, vote: &RetirementVote) -> Result<Option<Vec<u8>>, Refusal> {
     let key = &vote.key;
-    let stored = node.store.key(key)?.map(|row| row.record).or(node.store.hsm_key(key)?.map(|row| row.record));
-    let record = stored.or_else(|| Some(node.keys.get(key)?.record.to_bytes()));
+    let stored = ctx.store.key(key)?.map(|row| row.record).or(ctx.store.hsm_key(key)?.map(|row| row.record));
+    let record = stored.or_else(|| Some(ctx.keys.get(key)?.record.to_bytes()));
     if record.as_ref().is_some_and(|own| key_digest(own) != vote.record)
-        || node.retirements.is_other_key(key, vote.record)
+        || ctx.retirements.is_other_key(key, vote.record)
     {
         tracing::warn!(%key, "a quorum certificate retires a different key with this name; this node's key is unaffected");
         return Err(Reason::KeyExists.into());
@@ -96,27 +101,27 @@ pub fn own_record(node: &Node, vote: &RetirementVote) -> Result<Option<Vec<u8>>,
 }
 
 /// Fetches a peer's certificates if its digest of them is new to this node. Nodes of older versions send none.
-pub async fn fetch_if_changed(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
-    let Some(digest) = Digest::from_slice(digest).filter(|digest| node.retirements.needs_fetch(peer, *digest)) else {
+pub async fn fetch_if_changed(ctx: &Arc<RetirementContext>, peer: &NodeName, digest: &[u8]) {
+    let Some(digest) = Digest::from_slice(digest).filter(|digest| ctx.needs_fetch(peer, *digest)) else {
         return;
     };
-    match fetch(node, peer).await {
-        Ok(()) => node.retirements.mark_fetched(peer, digest),
+    match fetch(ctx, peer).await {
+        Ok(()) => ctx.mark_fetched(peer, digest),
         Err(refusal) => tracing::warn!(%peer, %refusal, "cannot fetch the peer's retired keys"),
     }
 }
 
-async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
+async fn fetch(ctx: &Arc<RetirementContext>, peer: &NodeName) -> Result<(), Refusal> {
     // A node that has missed a destruction may also have missed the freeze that blocks it.
-    freeze::gossip::fetch(node, peer).await;
+    freeze::gossip::fetch(&ctx.freeze, peer).await;
     let mut after = String::new();
     loop {
         let request = v1::FetchKeyEndsRequest { after: after.clone() };
-        let page = node.peers.call(peer, |mut p| async move { p.fetch_key_ends(request).await }).await?.certificates;
+        let page = ctx.peers.call(peer, |mut p| async move { p.fetch_key_ends(request).await }).await?.certificates;
         let is_last = page.len() < PAGE_SIZE;
         for certificate in page.into_iter().map(certificate_in) {
             let key = certificate.claimed().map_err(|_| violation())?.key.to_string();
-            if let Err(refusal) = receive_listed(node, peer, certificate).await
+            if let Err(refusal) = receive_listed(ctx, peer, certificate).await
                 && refusal.reason != Reason::KeyExists
             {
                 return Err(refusal);
@@ -134,8 +139,8 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
 }
 
 /// A page of this node's certificates, for a peer.
-pub fn page(node: &Node, after: &str) -> v1::FetchKeyEndsResponse {
-    let rest = node.retirements.all().into_iter().filter(|retired| retired.vote.key.as_str() > after);
+pub fn page(ctx: &RetirementContext, after: &str) -> v1::FetchKeyEndsResponse {
+    let rest = ctx.retirements.all().into_iter().filter(|retired| retired.vote.key.as_str() > after);
     v1::FetchKeyEndsResponse {
         certificates: rest.take(PAGE_SIZE).map(|retired| certificate_out(&retired.certificate)).collect(),
     }

@@ -2,11 +2,11 @@
 //! sealing keys and copies request IDs. Outstanding work is read from the store, so it survives a restart.
 
 use super::{repair, request_ids};
-use crate::disk::commit;
-use crate::node::{Node, now};
-use crate::peers::epochs;
+use crate::clock::now;
+use crate::features::shares::{SharesContext, epochs};
+use crate::net::wire::reply;
+use crate::state::disk::commit;
 use crate::timings::{Task, timings};
-use crate::wire::reply;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::EventBody;
@@ -20,20 +20,20 @@ use tokio::task::JoinHandle;
 const TICK: Duration = Duration::from_millis(250);
 
 /// Runs until the runtime ends.
-pub async fn maintain(node: Arc<Node>) {
-    node.keys.all().iter().for_each(|held| node.epochs.schedule(&held.record.name, Duration::ZERO, None));
+pub async fn maintain(ctx: Arc<SharesContext>) {
+    ctx.keys.all().iter().for_each(|held| ctx.epochs.schedule(&held.record.name, Duration::ZERO, None));
     let mut copying = None;
     loop {
-        for (key, reported_epoch) in node.epochs.take_due() {
-            let outcome = process_key(&node, &key, reported_epoch, &mut copying).await;
+        for (key, reported_epoch) in ctx.epochs.take_due() {
+            let outcome = process_key(&ctx, &key, reported_epoch, &mut copying).await;
             if !outcome
                 .inspect_err(|refusal| tracing::warn!(%key, %refusal, "an old share is not erased yet"))
                 .unwrap_or(false)
             {
-                node.epochs.schedule(&key, timings().epochs_retry, reported_epoch);
+                ctx.epochs.schedule(&key, timings().epochs_retry, reported_epoch);
             }
         }
-        node.metrics.count_round(Task::Epochs);
+        ctx.metrics.count_round(Task::Epochs);
         tokio::time::sleep(TICK).await;
     }
 }
@@ -41,39 +41,39 @@ pub async fn maintain(node: Arc<Node>) {
 /// Does a key's outstanding work and returns whether all of it is done. Copying request IDs can take minutes, so it
 /// runs in a separate task, for one key at a time.
 async fn process_key(
-    node: &Arc<Node>,
+    ctx: &Arc<SharesContext>,
     key: &KeyName,
     reported_epoch: Option<Epoch>,
     copying: &mut Option<JoinHandle<()>>,
 ) -> Result<bool, Refusal> {
-    let is_behind = || node.keys.get(key).map(|held| held.record.epoch) < reported_epoch;
+    let is_behind = || ctx.keys.get(key).map(|held| held.record.epoch) < reported_epoch;
     if is_behind() {
-        epochs::catch_up(node, node.peers.by_reachability(), key).await;
+        epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
     }
     let mut is_done = !is_behind();
-    for EpochRow { record, state } in node.store.key_epochs(key)? {
+    for EpochRow { record, state } in ctx.store.key_epochs(key)? {
         match state {
             EpochState::Prepared { request, expires_at, .. } => {
                 is_done = false;
-                if expires_at < now() || node.store.cancellation(&record.tenant, &request)?.is_some() {
+                if expires_at < now() || ctx.store.cancellation(&record.tenant, &request)?.is_some() {
                     // A restored node may have lost its vote for this share, so check with a quorum before discarding
                     // it.
-                    let peers_in_sync = epochs::catch_up(node, node.peers.by_reachability(), key).await;
-                    if peers_in_sync + 1 >= Quorum::of(node.bundle().roster()).votes() {
-                        commit(node, epoch_batch(record, EpochWrite::Discard, Vec::new())).await?;
+                    let peers_in_sync = epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
+                    if peers_in_sync + 1 >= Quorum::of(ctx.bundle().roster()).votes() {
+                        commit(ctx, epoch_batch(record, EpochWrite::Discard, Vec::new())).await?;
                     }
                 }
             }
             EpochState::Replaced { query_until: Some(UNTIL_COPIED), .. } => {
                 is_done = false;
                 if copying.as_ref().is_none_or(JoinHandle::is_finished) {
-                    *copying = Some(tokio::spawn(request_ids::copy(node.clone(), record)));
+                    *copying = Some(tokio::spawn(request_ids::copy(ctx.clone(), record)));
                 }
             }
             _ => {}
         }
     }
-    erase_old(node, key).await.map(|()| is_done)
+    erase_old(ctx, key).await.map(|()| is_done)
 }
 
 /// Destroys the sealing keys of replaced and discarded shares, so that they cannot be decrypted from any copy of the
@@ -81,26 +81,26 @@ async fn process_key(
 ///
 /// # Errors
 /// `HSM`, `STORAGE`.
-pub async fn erase_old(node: &Node, key: &KeyName) -> Result<(), Refusal> {
+pub async fn erase_old(ctx: &SharesContext, key: &KeyName) -> Result<(), Refusal> {
     let is_old =
         |row: &EpochRow| matches!(row.state, EpochState::Discarded | EpochState::Replaced { erased: false, .. });
-    if !node.store.key_epochs(key)?.iter().any(is_old) {
+    if !ctx.store.key_epochs(key)?.iter().any(is_old) {
         return Ok(());
     }
-    let _lock = node.epochs.key_lock(key).lock_owned().await;
-    for EpochRow { record, state } in node.store.key_epochs(key)?.into_iter().filter(is_old) {
-        match node.hsm.destroy_sealing_key(SealingKeyId::of(key, record.epoch, &record.request_id)).await {
+    let _lock = ctx.epochs.key_lock(key).lock_owned().await;
+    for EpochRow { record, state } in ctx.store.key_epochs(key)?.into_iter().filter(is_old) {
+        match ctx.hsm.destroy_sealing_key(SealingKeyId::of(key, record.epoch, &record.request_id)).await {
             Ok(()) | Err(HsmError::KeyNotFound { .. }) => {}
             Err(error) => return Err(reply::from_hsm_error(&error)),
         }
         // An operator's consent is for one repair.
         for holder in record.participants.iter().filter(|_| state != EpochState::Discarded) {
-            if let Err(error) = repair::withdraw_repair(&node.config, Some(key), holder) {
+            if let Err(error) = repair::withdraw_repair(&ctx.config, Some(key), holder) {
                 tracing::warn!(%key, "cannot remove a used repair consent, so it remains valid until it expires: {error:#}");
             }
         }
-        let entries = vec![node.log_entry(EventBody::EpochErased { record: record.to_bytes() })];
-        commit(node, epoch_batch(record, EpochWrite::Erased, entries)).await?;
+        let entries = vec![ctx.log_entry(EventBody::EpochErased { record: record.to_bytes() })];
+        commit(ctx, epoch_batch(record, EpochWrite::Erased, entries)).await?;
     }
     Ok(())
 }

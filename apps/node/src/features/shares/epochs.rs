@@ -1,7 +1,8 @@
 //! Fetches the certified epochs of keys' shares, and switches to them.
 
-use crate::disk::commit;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::shares::SharesContext;
+use crate::state::disk::commit;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
@@ -18,13 +19,13 @@ use tally_signer::shares::switch::CertifiedEpoch;
 ///
 /// # Errors
 /// `MALFORMED`, `STORAGE`, `TAMPERED`.
-pub fn report(node: &Node, request: &v1::FetchEpochRequest) -> Result<v1::FetchEpochResponse, Refusal> {
+pub fn report(ctx: &SharesContext, request: &v1::FetchEpochRequest) -> Result<v1::FetchEpochResponse, Refusal> {
     let key = KeyName::parse(&request.key).map_err(|_| Refusal::malformed("key"))?;
     let request = RequestId::from_slice(&request.request_id);
     // Check this before reading the store. A leader that has finished has switched, so the report then includes the
     // quorum certificate.
-    let leads = request.is_some_and(|request| node.epochs.is_leading(&key, request));
-    let own = Report::own(&*node.store, &key, request)?;
+    let leads = request.is_some_and(|request| ctx.epochs.is_leading(&key, request));
+    let own = Report::own(&*ctx.store, &key, request)?;
     Ok(v1::FetchEpochResponse {
         certificate: own.certificate.map(|certificate| certificate.encode_to_vec()).unwrap_or_default(),
         last: own.last,
@@ -35,17 +36,19 @@ pub fn report(node: &Node, request: &v1::FetchEpochRequest) -> Result<v1::FetchE
 }
 
 /// Returns the reports of the given peers that respond. Nodes of the first release lack this call.
-pub async fn reports(node: &Node, mut peers: Vec<NodeName>, key: &KeyName, request: Option<RequestId>) -> Reports {
-    peers.retain(|peer| node.peers.status(peer).edition != Some(Edition::One.number()));
+pub async fn reports(
+    ctx: &SharesContext,
+    mut peers: Vec<NodeName>,
+    key: &KeyName,
+    request: Option<RequestId>,
+) -> Reports {
+    peers.retain(|peer| ctx.peers.status(peer).edition != Some(Edition::One.number()));
     let request_id = request.map(|id| id.0.to_vec()).unwrap_or_default();
     let request = &v1::FetchEpochRequest { key: key.to_string(), request_id };
     let calls = peers.into_iter().map(|peer| async move {
-        node.peers.check_fence(&peer).ok()?;
-        let response = node
-            .peers
-            .call_with_probe(&peer, |mut p| async move { p.fetch_epoch(request.clone()).await })
-            .await
-            .ok()?;
+        ctx.peers.check_fence(&peer).ok()?;
+        let response =
+            ctx.peers.call_with_probe(&peer, |mut p| async move { p.fetch_epoch(request.clone()).await }).await.ok()?;
         let certificate = EpochCertificate::decode(response.certificate.as_slice()).ok();
         let prepared = KeyRecord::from_bytes(&response.prepared).ok();
         Some((
@@ -58,22 +61,22 @@ pub async fn reports(node: &Node, mut peers: Vec<NodeName>, key: &KeyName, reque
 
 /// Switches to the newest epoch of a key that these peers can prove. Returns how many peers responded and are not ahead
 /// of this node.
-pub async fn catch_up(node: &Arc<Node>, peers: Vec<NodeName>, key: &KeyName) -> usize {
-    catch_up_from(node, &reports(node, peers, key, None).await, key).await
+pub async fn catch_up(ctx: &Arc<SharesContext>, peers: Vec<NodeName>, key: &KeyName) -> usize {
+    catch_up_from(ctx, &reports(ctx, peers, key, None).await, key).await
 }
 
 /// As [`catch_up`], with reports that are at hand.
-pub async fn catch_up_from(node: &Arc<Node>, reports: &Reports, key: &KeyName) -> usize {
+pub async fn catch_up_from(ctx: &Arc<SharesContext>, reports: &Reports, key: &KeyName) -> usize {
     let switching = async {
-        match CertifiedEpoch::newest(key, reports, &node.store.key_epochs(key)?, node.bundle().roster()) {
-            Some(newest) => switch(node, newest).await,
+        match CertifiedEpoch::newest(key, reports, &ctx.store.key_epochs(key)?, ctx.bundle().roster()) {
+            Some(newest) => switch(ctx, newest).await,
             None => Ok(()),
         }
     };
     if let Err(refusal) = switching.await {
         tracing::warn!(%key, %refusal, "cannot switch to the key's new shares");
     }
-    let own = node.keys.get(key).map_or(0, |held| held.record.epoch.0);
+    let own = ctx.keys.get(key).map_or(0, |held| held.record.epoch.0);
     reports.values().filter(|report| report.last <= own).count()
 }
 
@@ -82,13 +85,13 @@ pub async fn catch_up_from(node: &Arc<Node>, reports: &Reports, key: &KeyName) -
 /// # Errors
 /// `STALE_EPOCH`.
 pub async fn check_same(
-    node: &Arc<Node>,
+    ctx: &Arc<SharesContext>,
     leader: &NodeName,
     key: &KeyName,
     leader_epoch: Epoch,
 ) -> Result<(), Refusal> {
-    check_not_behind(node, leader, key, leader_epoch).await?;
-    node.keys.get(key).map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
+    check_not_behind(ctx, leader, key, leader_epoch).await?;
+    ctx.keys.get(key).map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
 }
 
 /// Checks that this node's epoch is not behind the leader's, catching up first if necessary.
@@ -96,27 +99,32 @@ pub async fn check_same(
 /// # Errors
 /// `STALE_EPOCH`.
 pub async fn check_not_behind(
-    node: &Arc<Node>,
+    ctx: &Arc<SharesContext>,
     leader: &NodeName,
     key: &KeyName,
     leader_epoch: Epoch,
 ) -> Result<(), Refusal> {
-    let behind = || node.keys.get(key).filter(|held| held.record.epoch < leader_epoch);
+    let behind = || ctx.keys.get(key).filter(|held| held.record.epoch < leader_epoch);
     if behind().is_some() {
-        catch_up(node, vec![leader.clone()], key).await;
+        catch_up(ctx, vec![leader.clone()], key).await;
     }
     behind().map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
 }
 
 /// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Beyond that,
 /// a voter's record does not matter.
-pub async fn catch_up_if_signers_differ(node: &Arc<Node>, leader: &NodeName, key: &KeyName, signers: &[NodeName]) {
+pub async fn catch_up_if_signers_differ(
+    ctx: &Arc<SharesContext>,
+    leader: &NodeName,
+    key: &KeyName,
+    signers: &[NodeName],
+) {
     let is_valid_set = |record: &KeyRecord| {
         signers.len() == usize::from(record.threshold.t())
             && signers.iter().all(|signer| record.party(signer).is_some())
     };
-    if node.keys.get(key).is_some_and(|held| !is_valid_set(&held.record)) {
-        catch_up(node, vec![leader.clone()], key).await;
+    if ctx.keys.get(key).is_some_and(|held| !is_valid_set(&held.record)) {
+        catch_up(ctx, vec![leader.clone()], key).await;
     }
 }
 
@@ -124,17 +132,17 @@ pub async fn catch_up_if_signers_differ(node: &Arc<Node>, leader: &NodeName, key
 ///
 /// # Errors
 /// `STORAGE`; `KEY_EXISTS` when the name is another key's here.
-pub async fn switch(node: &Arc<Node>, certified: CertifiedEpoch) -> Result<(), Refusal> {
-    let node = node.clone();
+pub async fn switch(ctx: &Arc<SharesContext>, certified: CertifiedEpoch) -> Result<(), Refusal> {
+    let ctx = ctx.clone();
     // Run in a separate task, so that a cancelled caller cannot leave the in-memory state behind the disk.
     let work = tokio::spawn(async move {
-        let (_switching, record) = (node.epochs.switch_lock.lock().await, certified.record());
-        let Some(batch) = certified.batch(&*node.store, &node.boot, now())? else { return Ok(()) };
-        commit(&node, batch).await?;
-        node.epochs.invalidate(&record.name);
-        node.keys.switch(record);
-        node.shares.mark_replaced(&record.name);
-        node.epochs.schedule(&record.name, Duration::ZERO, None);
+        let (_switching, record) = (ctx.epochs.switch_lock.lock().await, certified.record());
+        let Some(batch) = certified.batch(&*ctx.store, &ctx.boot, now())? else { return Ok(()) };
+        commit(&ctx, batch).await?;
+        ctx.past_epochs.invalidate(&record.name);
+        ctx.keys.switch(record);
+        ctx.health.mark_replaced(&record.name);
+        ctx.epochs.schedule(&record.name, Duration::ZERO, None);
         tracing::info!(key = %record.name, epoch = record.epoch.0, "the key has new shares");
         Ok(())
     });

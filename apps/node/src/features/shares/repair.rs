@@ -2,7 +2,7 @@
 //! own.
 
 use crate::config::Config;
-use crate::node::consent;
+use crate::state::consent;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
 
 fn subject(key: Option<&KeyName>, node: &NodeName) -> String {
@@ -38,7 +38,7 @@ pub fn withdraw_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) 
     Ok(format!("{subject}: {}", if consent::withdraw(config, &subject)? { "withdrawn" } else { "was not accepted" }))
 }
 
-pub(super) fn check_accepted(config: &Config, key: &KeyName, node: &NodeName) -> Result<(), Refusal> {
+pub fn check_accepted(config: &Config, key: &KeyName, node: &NodeName) -> Result<(), Refusal> {
     let is_given = [Some(key), None].into_iter().any(|key| consent::read(config, &subject(key, node)).is_some());
     if is_given { Ok(()) } else { Err(Refusal::new(Reason::RepairNotAccepted).with("repaired", node.as_str())) }
 }

@@ -3,8 +3,9 @@
 //! former holders about every request.
 
 use super::cleanup::epoch_batch;
-use crate::disk::commit;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::shares::SharesContext;
+use crate::state::disk::commit;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use std::sync::Arc;
@@ -27,21 +28,21 @@ const PAGES_MAX: usize = 1 << 20;
 ///
 /// # Errors
 /// `KEY_CHANGING` or `LEARNING` while the set of IDs can still grow; `MALFORMED`, `KEY_NOT_FOUND`, `STORAGE`.
-pub fn page(node: &Node, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKeyIdsResponse, Refusal> {
-    node.state_sync.check_finished()?;
+pub fn page(ctx: &SharesContext, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKeyIdsResponse, Refusal> {
+    ctx.state_sync.check_finished()?;
     let key = KeyName::parse(&request.key).map_err(|_| Reason::KeyNotFound)?;
-    let active = node.keys.get(&key).ok_or(Reason::KeyNotFound)?.record;
-    let reshared = node.epochs.reshared(&key, &*node.store)?;
+    let active = ctx.keys.get(&key).ok_or(Reason::KeyNotFound)?.record;
+    let reshared = ctx.past_epochs.reshared(&key, &*ctx.store)?;
     let is_copying =
         reshared.iter().any(|row| row.record.epoch.0 < request.epoch && row.query_until() == Some(UNTIL_COPIED));
     if active.epoch.0 <= request.epoch || is_copying {
         return Err(Reason::KeyChanging.into());
     }
     if request.told {
-        return synced_page(node, &active.tenant, &request.after);
+        return synced_page(ctx, &active.tenant, &request.after);
     }
     let epoch = Epoch(request.epoch);
-    let rows = node.store.requests(&active.tenant, Some(request.before).filter(|position| *position > 0), PAGE_SIZE)?;
+    let rows = ctx.store.requests(&active.tenant, Some(request.before).filter(|position| *position > 0), PAGE_SIZE)?;
     let mut page = v1::FetchKeyIdsResponse { ids: Vec::new(), next: rows.last().map_or(0, |row| row.position) };
     for row in rows.into_iter().filter(|row| row.reserved_id.key == key && row.reserved_id.action == Action::Sign) {
         let ReserveId { tenant, request, intent_digest, client, at, .. } = row.reserved_id;
@@ -49,7 +50,7 @@ pub fn page(node: &Node, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKe
             reshared.iter().any(|earlier| earlier.record.epoch < epoch && Some(at) <= earlier.query_until());
         if may_be_copied
             || !matches!(row.state, RequestState::Refused(_))
-            || !node.store.attempts(&tenant, &request)?.is_empty()
+            || !ctx.store.attempts(&tenant, &request)?.is_empty()
         {
             let (request_id, intent_digest) = (request.0.to_vec(), intent_digest.0.to_vec());
             page.ids.push(v1::TakenId { request_id, intent_digest, client: client.to_string() });
@@ -60,14 +61,14 @@ pub fn page(node: &Node, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKe
 
 /// Returns a page of the IDs that this node knows only from peers. They name no key, so all of the tenant's are
 /// included.
-fn synced_page(node: &Node, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyIdsResponse, Refusal> {
+fn synced_page(ctx: &SharesContext, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyIdsResponse, Refusal> {
     let lowest = RequestId([0; 16]);
     let (mut rows, after) = if after.is_empty() {
-        (Vec::from_iter(node.store.inherited_request((tenant, &lowest))?), lowest)
+        (Vec::from_iter(ctx.store.inherited_request((tenant, &lowest))?), lowest)
     } else {
         (Vec::new(), RequestId::from_slice(after).ok_or_else(|| Refusal::malformed("after"))?)
     };
-    rows.extend(node.store.list_inherited_requests(Some((tenant, &after)), PAGE_SIZE - 1)?);
+    rows.extend(ctx.store.list_inherited_requests(Some((tenant, &after)), PAGE_SIZE - 1)?);
     let ids = rows.into_iter().filter(|row| row.tenant == *tenant).map(|row| v1::TakenId {
         request_id: row.request.0.to_vec(),
         intent_digest: row.intent.map(|digest| digest.0.to_vec()).unwrap_or_default(),
@@ -77,38 +78,38 @@ fn synced_page(node: &Node, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKe
 }
 
 /// Copies request IDs from enough holders of a replaced epoch that each of its signer sets contains one of them.
-pub(super) async fn copy(node: Arc<Node>, former: KeyRecord) {
-    let bundle = node.bundle();
+pub(super) async fn copy(ctx: Arc<SharesContext>, former: KeyRecord) {
+    let bundle = ctx.bundle();
     let holders = former.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
-    let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&node, holder, &former)).collect();
+    let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former)).collect();
     // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
     let new =
         former.participants.iter().filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some()).count();
     let needed = (former.blocking_set() + new).min(copies.len());
     let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
     if done == needed
-        && commit(&node, epoch_batch(former.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new())).await.is_ok()
+        && commit(&ctx, epoch_batch(former.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new())).await.is_ok()
     {
-        node.epochs.invalidate(&former.name);
+        ctx.past_epochs.invalidate(&former.name);
         tracing::info!(key = %former.name, epoch = former.epoch.0, "copied the request IDs from the key's former holders");
     }
 }
 
-async fn copy_from(node: &Node, holder: &NodeName, former: &KeyRecord) -> Result<(), Refusal> {
-    if holder == node.name() {
+async fn copy_from(ctx: &SharesContext, holder: &NodeName, former: &KeyRecord) -> Result<(), Refusal> {
+    if holder == ctx.name() {
         return Ok(());
     }
-    node.peers.check_fence(holder)?;
+    ctx.peers.check_fence(holder)?;
     let mut request =
         v1::FetchKeyIdsRequest { key: former.name.to_string(), epoch: former.epoch.0, ..Default::default() };
     for _ in 0..PAGES_MAX {
         let query = request.clone();
-        let mut page = node.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await?;
+        let mut page = ctx.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await?;
         page.ids.truncate(PAGE_SIZE as usize);
-        let to_write = |id| write_for(node, id, former, request.told).transpose();
+        let to_write = |id| write_for(ctx, id, former, request.told).transpose();
         let writes = page.ids.iter().filter_map(to_write).collect::<Result<Vec<_>, _>>()?;
         if !writes.is_empty() {
-            commit(node, WriteBatch { writes, log_entries: Vec::new() }).await?;
+            commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
         }
         match page.ids.pop() {
             Some(last) if request.told => request.after = last.request_id,
@@ -121,12 +122,17 @@ async fn copy_from(node: &Node, holder: &NodeName, former: &KeyRecord) -> Result
 
 /// Returns the write that makes this node ask the former holders about any intent with this ID, or `None` if it already
 /// does. An ID that cannot have its own request row is recorded as reported by a peer.
-fn write_for(node: &Node, id: &v1::TakenId, former: &KeyRecord, is_synced: bool) -> Result<Option<Write>, Refusal> {
+fn write_for(
+    ctx: &SharesContext,
+    id: &v1::TakenId,
+    former: &KeyRecord,
+    is_synced: bool,
+) -> Result<Option<Write>, Refusal> {
     let (tenant, request) = (&former.tenant, RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?);
-    if node.store.inherited_request((tenant, &request))?.is_some() {
+    if ctx.store.inherited_request((tenant, &request))?.is_some() {
         return Ok(None);
     }
-    match node.store.request(tenant, &request)?.map(|row| row.state) {
+    match ctx.store.request(tenant, &request)?.map(|row| row.state) {
         None if !is_synced => {
             return Ok(Some(Write::ReserveId(reservation_in(id, former).ok_or(Reason::ProtocolViolation)?)));
         }

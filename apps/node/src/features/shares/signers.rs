@@ -1,7 +1,7 @@
 //! This node's current view of which nodes can sign with each key.
 
-use crate::node::Node;
-use crate::node::keys::KeyEntry;
+use crate::features::shares::SharesContext;
+use crate::state::keys::KeyEntry;
 use std::collections::BTreeMap;
 use tally_domain::key::KeyState;
 use tally_domain::share::ShareState;
@@ -54,14 +54,14 @@ impl KeyHealth {
     }
 }
 
-fn signers(node: &Node, entry: &KeyEntry) -> Vec<v1::KeySigner> {
+fn signers(ctx: &SharesContext, entry: &KeyEntry) -> Vec<v1::KeySigner> {
     let signer = |name: &NodeName| {
         let key = &entry.record.name;
-        let share = if name == node.name() { node.shares.own(key) } else { node.shares.of_peer(name, key) };
+        let share = if name == ctx.name() { ctx.health.own(key) } else { ctx.health.of_peer(name, key) };
         v1::KeySigner {
             node: name.to_string(),
             share: share.map_or("", ShareState::as_str).into(),
-            barred: barred(node, entry, name).into(),
+            barred: barred(ctx, entry, name).into(),
         }
     };
     entry.record.participants.iter().map(signer).collect()
@@ -69,15 +69,15 @@ fn signers(node: &Node, entry: &KeyEntry) -> Vec<v1::KeySigner> {
 
 /// Returns the reason why this node does not sign with node `name`, or an empty string. For its own name, returns the
 /// reason why it does not sign at all.
-fn barred(node: &Node, entry: &KeyEntry, name: &NodeName) -> &'static str {
-    if name == node.name() {
-        return if node.check_not_fenced().is_err() { "fenced" } else { "" };
+fn barred(ctx: &SharesContext, entry: &KeyEntry, name: &NodeName) -> &'static str {
+    if name == ctx.name() {
+        return if ctx.check_not_fenced().is_err() { "fenced" } else { "" };
     }
-    let status = node.peers.status(name);
-    let other_bundle = !status.bundle_digest.is_empty() && status.bundle_digest != node.bundle().digest().0;
+    let status = ctx.peers.status(name);
+    let other_bundle = !status.bundle_digest.is_empty() && status.bundle_digest != ctx.bundle().digest().0;
     match () {
         () if status.fenced => "fenced",
-        () if node.bans.is_banned(&entry.record.name, name) => "banned",
+        () if ctx.bans.is_banned(&entry.record.name, name) => "banned",
         () if !status.reachable => "away",
         () if other_bundle => "bundle",
         () => "",
@@ -85,18 +85,18 @@ fn barred(node: &Node, entry: &KeyEntry, name: &NodeName) -> &'static str {
 }
 
 /// Returns the keys that can sign. Retired keys are excluded, because losing their shares does not matter.
-pub(super) fn active(node: &Node) -> impl Iterator<Item = KeyEntry> {
-    node.keys
+pub(super) fn active(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry> {
+    ctx.keys
         .all()
         .into_iter()
-        .filter(|entry| entry.state == KeyState::Active && node.retirements.get(&entry.record.name).is_none())
+        .filter(|entry| entry.state == KeyState::Active && ctx.retirements.get(&entry.record.name).is_none())
 }
 
 /// Groups keys whose share-holders are in the same state. Those that are nearest to being lost come first.
-pub fn key_signers(node: &Node, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
+pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
     let mut groups: BTreeMap<GroupKey, Vec<KeyName>> = BTreeMap::new();
-    for entry in active(node).filter(|entry| is_visible(&entry.record.tenant)) {
-        let (t, signers) = (entry.record.threshold.t(), signers(node, &entry));
+    for entry in active(ctx).filter(|entry| is_visible(&entry.record.tenant)) {
+        let (t, signers) = (entry.record.threshold.t(), signers(ctx, &entry));
         let health = KeyHealth::of(t, &signers);
         let signers = signers.into_iter().map(|signer| [signer.node, signer.share, signer.barred]).collect();
         groups.entry((health, t, signers)).or_default().push(entry.record.name.clone());
@@ -113,10 +113,10 @@ pub fn key_signers(node: &Node, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1:
 }
 
 /// Returns, for metrics, the number of keys at each health level and the number of shares that each node has lost.
-pub fn count_by_health(node: &Node) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
+pub fn count_by_health(ctx: &SharesContext) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
     let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
-    for entry in active(node) {
-        let signers = signers(node, &entry);
+    for entry in active(ctx) {
+        let signers = signers(ctx, &entry);
         *keys.entry(KeyHealth::of(entry.record.threshold.t(), &signers)).or_default() += 1;
         for signer in signers {
             let is_lost = ShareState::parse(&signer.share).is_some_and(ShareState::is_lost);

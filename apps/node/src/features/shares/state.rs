@@ -80,15 +80,10 @@ impl Shares {
         self.list_version.load(Ordering::Relaxed)
     }
 
-    /// Makes peers ask for this node's list again.
-    pub fn bump_version(&self) {
-        self.list_version.fetch_add(1, Ordering::Relaxed);
-    }
-
     /// Forgets the state of a key's old shares. The list's new version alerts peers to the new epoch.
     pub fn mark_replaced(&self, key: &KeyName) {
         self.own.write().remove(key);
-        self.bump_version();
+        self.list_version.fetch_add(1, Ordering::Relaxed);
         for reported in self.peers.lock().values_mut() {
             reported.shares.remove(key);
             reported.list_version = 0;

@@ -1,7 +1,7 @@
 //! The in-memory state of oblivious transfer (OT) checks (`tally_signer::checks`): interruption counts, the locks that
 //! serialize checks, and the number of sessions that a shutdown must wait for.
 
-use super::keys::Keys;
+use crate::state::keys::Keys;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,18 +5,19 @@ mod exit;
 mod machine;
 
 use super::pending_checks::{self, CheckMarker, MarkedSlot};
-use crate::backup;
-use crate::disk::commit;
-use crate::disk::failpoint;
-use crate::limits;
+use crate::clock::now;
+use crate::features::backup;
+use crate::features::sign::SignContext;
+use crate::features::sign::sessions::{SessionHandle, SessionKey};
 use crate::net::cpu_burst::QueuedBurst;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
-use crate::node::{Node, now};
+use crate::net::wire::reply;
+use crate::pipeline::limits;
 use crate::randomness;
+use crate::state::disk::{commit, failpoint};
+use crate::state::inbox::Inbound;
 use crate::telemetry::metrics::names;
 use crate::telemetry::stages::StageTimer;
-use crate::wire::reply;
 use exit::AbortedSession;
 pub use machine::SessionMachine;
 use std::collections::VecDeque;
@@ -43,7 +44,7 @@ use tracing::Instrument as _;
 
 /// A running session, with what it needs of the node.
 struct Driver<M: SessionMachine> {
-    node: Arc<Node>,
+    ctx: Arc<SignContext>,
     slot: SessionHandle,
     mark: Option<CheckMarker>,
     key: KeyName,
@@ -65,7 +66,7 @@ struct Driver<M: SessionMachine> {
 /// # Errors
 /// [`FailedSession`].
 pub async fn drive<M: SessionMachine>(
-    node: &Arc<Node>,
+    ctx: &Arc<SignContext>,
     marked: MarkedSlot,
     key: KeyName,
     my_index: u8,
@@ -73,10 +74,10 @@ pub async fn drive<M: SessionMachine>(
     machine: M,
     first: Vec<Action<M::Output>>,
 ) -> Result<M::Output, FailedSession> {
-    let (conflicts, stages) = (Vec::new(), StageTimer::begin(&node.metrics, M::NAME, machine.waiting_for().0));
-    let (node, MarkedSlot { slot, mark }) = (node.clone(), marked);
+    let (conflicts, stages) = (Vec::new(), StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0));
+    let (ctx, MarkedSlot { slot, mark }) = (ctx.clone(), marked);
     let mut drive = Driver {
-        node,
+        ctx,
         slot,
         mark,
         key,
@@ -109,7 +110,7 @@ pub async fn drive<M: SessionMachine>(
 
 /// Starts a signing session, and runs it as [`drive`] does.
 pub(super) async fn drive_signature(
-    node: &Arc<Node>,
+    ctx: &Arc<SignContext>,
     slot: MarkedSlot,
     start: SignInputs,
     presigned: Option<Presigned>,
@@ -120,27 +121,27 @@ pub(super) async fn drive_signature(
         Some(presigned) => SignSession::start_presigned(start, presigned),
         None => SignSession::start(start, &mut randomness::fresh_rng()),
     };
-    drive(node, slot, key, me, names, session, actions).await
+    drive(ctx, slot, key, me, names, session, actions).await
 }
 
 /// Starts a session that makes presignatures, and runs it as [`drive`] does.
 pub(super) async fn drive_presigning(
-    node: &Arc<Node>,
+    ctx: &Arc<SignContext>,
     slot: MarkedSlot,
     start: presign::PresignInputs,
 ) -> Result<(), FailedSession> {
     let (key, me, names) = (start.record.name.clone(), start.members.me().get(), start.members.names());
     let (session, actions) = PresignSession::start(start, &mut randomness::fresh_rng());
-    drive(node, slot, key, me, names, session, actions).await
+    drive(ctx, slot, key, me, names, session, actions).await
 }
 
 /// Logs and counts a failure of this kind of session.
-pub(super) fn report(node: &Node, kind: &str, failure: &Failure) {
+pub(super) fn report(ctx: &SignContext, kind: &str, failure: &Failure) {
     let Failure { refusal, culprits, missing, .. } = failure;
     tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), ?culprits, ?missing, "session failed");
-    node.metrics.count(&names::SESSION_FAILURES, &[kind, refusal.reason.as_str()]);
-    culprits.iter().for_each(|peer| node.metrics.count(&names::BLAME, &[peer.as_str()]));
-    missing.iter().for_each(|peer| node.metrics.count(&names::MISSING, &[peer.as_str()]));
+    ctx.metrics.count(&names::SESSION_FAILURES, &[kind, refusal.reason.as_str()]);
+    culprits.iter().for_each(|peer| ctx.metrics.count(&names::BLAME, &[peer.as_str()]));
+    missing.iter().for_each(|peer| ctx.metrics.count(&names::MISSING, &[peer.as_str()]));
 }
 
 /// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
@@ -176,19 +177,19 @@ impl<M: SessionMachine> Driver<M> {
                 Action::Persist { id, batch } => {
                     // A session votes only after all of its checks have passed.
                     let committed = if batch.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
-                        pending_checks::commit_and_remove(&self.node, batch, &mut self.mark).await
+                        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.mark).await
                     } else {
-                        commit(&self.node, batch).await
+                        commit(&self.ctx, batch).await
                     };
                     committed.map_err(SessionError::Own)?;
                     return Ok(Next::Event(OwnedEvent::Persisted(id)));
                 }
                 Action::RequestVotes { voters, envelope, approvals, body } => {
-                    let request = limits::vote_request(&self.node, &envelope, &approvals, body);
-                    limits::request_votes(&self.node, &self.slot.outbox, voters, &request);
+                    let request = limits::vote_request(&self.ctx, &envelope, &approvals, body);
+                    limits::request_votes(&self.ctx, &self.slot.outbox, voters, &request);
                 }
                 Action::Seal(request) => {
-                    let sealed = seal(&self.node, *request).await.map_err(SessionError::Own)?;
+                    let sealed = seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
                     actions.extend(self.machine.sealed(sealed, now()));
                 }
                 Action::Done(output) => return Ok(Next::Done(output)),
@@ -199,7 +200,7 @@ impl<M: SessionMachine> Driver<M> {
 
     /// Ends the session if a member has been banned for its key.
     fn check_no_ban(&self) -> Result<(), SessionError> {
-        match self.node.bans.find_banned(&self.key, &self.members) {
+        match self.ctx.bans.find_banned(&self.key, &self.members) {
             Some(peer) => Err(SessionError::Banned { peer }),
             None => Ok(()),
         }
@@ -223,8 +224,8 @@ impl<M: SessionMachine> Driver<M> {
             let (stage, missing) = self.machine.waiting_for();
             let inbound = tokio::select! {
                 biased;
-                peer = self.node.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
-                refusal = self.node.checks.wait_for_shutdown(), if self.mark.is_some() => return Err(SessionError::Own(refusal)),
+                peer = self.ctx.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
+                refusal = self.ctx.checks.wait_for_shutdown(), if self.mark.is_some() => return Err(SessionError::Own(refusal)),
                 inbound = tokio::time::timeout_at(receive_deadline, self.slot.inbox.recv()) => inbound,
             };
             match inbound {
@@ -280,7 +281,7 @@ impl<M: SessionMachine> Driver<M> {
             let stage = this.machine.waiting_for().0;
             // The wait time of a low-priority turn does not indicate overload.
             if !is_low_priority {
-                this.node.load.record_cpu_burst(turn.finish());
+                this.ctx.load.record_cpu_burst(turn.finish());
             }
             this.stages.enter(stage);
             match outcome.unwrap_or(Err(SessionError::Crashed { stage })) {
@@ -303,10 +304,10 @@ impl<M: SessionMachine> Driver<M> {
             return;
         }
         failpoint::corrupt_if_set(stage, &mut bytes);
-        let (node, session, from) = (self.node.clone(), self.slot.key, self.my_index);
+        let (ctx, session, from) = (self.ctx.clone(), self.slot.key, self.my_index);
         let (report, key) = (self.slot.outbox.clone(), self.key.clone());
         let work = async move {
-            if deliver(&node, &key, &to, session, from, bytes).await.is_err() {
+            if deliver(&ctx, &key, &to, session, from, bytes).await.is_err() {
                 // The session may have ended meanwhile, and then needs no report.
                 let _ = mpsc::Sender::try_send(&report, Inbound::Unreachable(to));
             }
@@ -317,13 +318,13 @@ impl<M: SessionMachine> Driver<M> {
     /// Ends the session. Any ban is in force when this returns. A separate task then makes the final writes and
     /// notifies the other members.
     fn end(self, error: &SessionError) -> CleanupTask {
-        let Self { node, slot, mut mark, key, members, my_index, machine, conflicts, silent, .. } = self;
+        let Self { ctx, slot, mut mark, key, members, my_index, machine, conflicts, silent, .. } = self;
         mark.iter_mut().for_each(|mark| mark.record_failure(error));
         let failure = machine.fail(error, now());
-        report(&node, M::NAME, &failure);
+        report(&ctx, M::NAME, &failure);
         let abort = (!silent).then(|| M::abort_message(&failure));
-        let others = members.into_iter().filter(|member| member != node.name()).collect();
-        let exit = AbortedSession { node, slot, mark, key, my_index, abort };
+        let others = members.into_iter().filter(|member| member != ctx.name()).collect();
+        let exit = AbortedSession { ctx, slot, mark, key, my_index, abort };
         tokio::spawn(session::end(exit, failure, others, conflicts).in_current_span())
     }
 }
@@ -355,7 +356,7 @@ fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Res
 /// # Errors
 /// When the peer is banned, cannot be reached or does not take it.
 pub async fn deliver(
-    node: &Arc<Node>,
+    ctx: &Arc<SignContext>,
     key: &KeyName,
     to: &NodeName,
     session: SessionKey,
@@ -365,25 +366,25 @@ pub async fn deliver(
     if message.len() > PEER_MESSAGE_MAX_BYTES {
         return Err(Reason::Oversized.into());
     }
-    let log_entry = node.last_log_entry();
+    let log_entry = ctx.last_log_entry();
     let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: log_entry };
     tokio::select! {
         biased;
-        _ = node.bans.wait_for_ban(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
-        outcome = node.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => outcome.map(|_| ()),
+        _ = ctx.bans.wait_for_ban(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
+        outcome = ctx.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => outcome.map(|_| ()),
     }
 }
 
-async fn seal(node: &Arc<Node>, request: SealRequest) -> Result<Vec<u8>, Refusal> {
-    if node.backups.target().is_some() {
+async fn seal(ctx: &Arc<SignContext>, request: SealRequest) -> Result<Vec<u8>, Refusal> {
+    if ctx.backup.backups().target().is_some() {
         let bare = KeyShare::from_bytes(&request.share).map_err(|_| Reason::Bug)?.bare();
-        backup::share(node, &request.record, &bare).await?;
+        backup::share(&ctx.backup, &request.record, &bare).await?;
     }
-    match node.hsm.create_sealing_key(request.id).await {
+    match ctx.hsm.create_sealing_key(request.id).await {
         // An existing key is left from an earlier attempt of the same request, which failed before all nodes had signed
         // the record. The share that it encrypted is worthless.
         Ok(()) | Err(HsmError::KeyExists { .. }) => {}
         Err(error) => return Err(reply::from_hsm_error(&error)),
     }
-    node.hsm.seal(request.id, request.aad.0.to_vec(), request.share).await.map_err(|e| reply::from_hsm_error(&e))
+    ctx.hsm.seal(request.id, request.aad.0.to_vec(), request.share).await.map_err(|e| reply::from_hsm_error(&e))
 }

@@ -5,15 +5,17 @@ mod lead;
 
 use super::drive::{SessionMachine as _, report};
 use super::pending_checks::{CheckMarker, MarkedSlot};
-use crate::approval::{self, cancel};
-use crate::disk::commit;
-use crate::limits;
+use crate::clock::now;
+use crate::features::bans;
+use crate::features::sign::SignContext;
 use crate::net::cpu_burst::QueuedBurst;
 use crate::net::deadline;
-use crate::node::inflight::Guard;
-use crate::node::{Node, fresh_rng, now};
-use crate::peers::bans;
-use crate::request::{self, decisions};
+use crate::pipeline::approval::{self, cancel};
+use crate::pipeline::limits;
+use crate::pipeline::request::{self, decisions};
+use crate::pipeline::state::inflight::Guard;
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
 use rand::Rng;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -36,16 +38,16 @@ use tally_signer::sign_session::SignSession;
 
 /// The node, as leader and member see it.
 pub(super) struct NodeHost {
-    node: Arc<Node>,
+    ctx: Arc<SignContext>,
 }
 
 impl NodeHost {
-    pub(super) fn new(node: &Arc<Node>) -> Self {
-        Self { node: node.clone() }
+    pub(super) fn new(ctx: &Arc<SignContext>) -> Self {
+        Self { ctx: ctx.clone() }
     }
 
     fn summary(&self, permit: &Permit) -> String {
-        tally_policy::summary(&self.node.bundle(), permit.subject().facts())
+        tally_policy::summary(&self.ctx.bundle(), permit.subject().facts())
     }
 }
 
@@ -54,7 +56,7 @@ impl Host for NodeHost {
     type Inbox = MarkedSlot;
 
     fn boot(&self) -> &Arc<BootIdentity> {
-        &self.node.boot
+        &self.ctx.boot
     }
 
     fn now(&self) -> UnixMillis {
@@ -70,23 +72,23 @@ impl Host for NodeHost {
     }
 
     fn bundle(&self) -> Arc<Bundle> {
-        self.node.bundle()
+        self.ctx.bundle()
     }
 
     fn freezes(&self) -> Arc<Freezes> {
-        self.node.freezes.ledger()
+        self.ctx.freezes.ledger()
     }
 
     fn key(&self, name: &KeyName) -> Option<KeyWithState> {
-        self.node.keys.get(name).map(|held| (held.record, held.state))
+        self.ctx.keys.get(name).map(|held| (held.record, held.state))
     }
 
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal> {
-        self.node.keys.share(record, self.name(), &*self.node.store, &*self.node.hsm).await
+        self.ctx.keys.share(record, self.name(), &*self.ctx.store, &*self.ctx.hsm).await
     }
 
     fn pool(&self) -> Arc<Pool> {
-        self.node.presignatures.clone()
+        self.ctx.presignatures.clone()
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
@@ -95,25 +97,25 @@ impl Host for NodeHost {
         let turn = QueuedBurst::new();
         tokio::task::yield_now().await;
         let (turn, done) = (turn.start(), catch_unwind(AssertUnwindSafe(work)));
-        self.node.load.record_cpu_burst(turn.finish());
+        self.ctx.load.record_cpu_burst(turn.finish());
         done.map_err(|_| Reason::Bug.into())
     }
 
     fn note_failure(&self, failure: &Failure) {
-        failure.ban().into_iter().for_each(|ban| self.node.bans.put(ban));
-        report(&self.node, SignSession::NAME, failure);
+        failure.ban().into_iter().for_each(|ban| self.ctx.bans.put(ban));
+        report(&self.ctx, SignSession::NAME, failure);
     }
 
     fn retry_ban_write(&self, ban: BanRow) {
-        tokio::spawn(bans::write_until_stored(self.node.clone(), ban, None));
+        tokio::spawn(bans::write_until_stored(Arc::clone(&self.ctx), ban, None));
     }
 
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.node.bans.is_banned(key, peer)
+        self.ctx.bans.is_banned(key, peer)
     }
 
     fn is_fenced(&self, peer: &NodeName) -> bool {
-        self.node.peers.status(peer).fenced
+        self.ctx.peers.status(peer).fenced
     }
 
     fn charges(&self, bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
@@ -121,23 +123,23 @@ impl Host for NodeHost {
     }
 
     fn buckets(&self) -> &impl LimitBuckets {
-        &*self.node
+        &*self.ctx.pipeline
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.node.holds.clone()
+        self.ctx.holds.clone()
     }
 
     fn try_lock(&self, intent: &Intent) -> Option<Guard> {
-        self.node.inflight.try_take(&intent.tenant, intent.request_id)
+        self.ctx.inflight().try_take(&intent.tenant, intent.request_id)
     }
 
     fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<MarkedSlot, Refusal> {
-        self.node.sessions.open(session, members).map(MarkedSlot::from)
+        self.ctx.sessions.open(session, members).map(MarkedSlot::from)
     }
 
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
-        self.node.checks.allow(&record.name, record.epoch, self.name(), peer)
+        self.ctx.checks.allow(&record.name, record.epoch, self.name(), peer)
     }
 
     fn mark_check_pending(
@@ -146,45 +148,45 @@ impl Host for NodeHost {
         record: &KeyRecord,
         peers: &[NodeName],
     ) -> Result<Digest, Refusal> {
-        Ok(marked.mark.insert(CheckMarker::new(&self.node, record, peers)?).id())
+        Ok(marked.mark.insert(CheckMarker::new(&self.ctx, record, peers)?).id())
     }
 
     fn stored_result(&self, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
-        request::stored_result(&self.node, opened)
+        request::stored_result(&self.ctx, opened)
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
-        Ok(self.node.store.attempts(&intent.tenant, &intent.request_id)?)
+        Ok(self.ctx.store.attempts(&intent.tenant, &intent.request_id)?)
     }
 
     fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
-        Ok(self.node.store.inherited_request((&intent.tenant, &intent.request_id))?)
+        Ok(self.ctx.store.inherited_request((&intent.tenant, &intent.request_id))?)
     }
 
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal> {
-        cancel::check_not_cancelled(&self.node, &intent.tenant, intent.request_id)
+        cancel::check_not_cancelled(&self.ctx, &intent.tenant, intent.request_id)
     }
 
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
-        commit(&self.node, batch).await
+        commit(&self.ctx, batch).await
     }
 
     fn permit_batch(&self, permit: &Permit, origin: &Origin, mut extra_writes: Vec<Write>) -> WriteBatch {
-        let (node, opened) = (&self.node, permit.subject().verified());
-        extra_writes.extend(limits::bucket_name_writes(node, permit));
-        let usage = || limits::usage::current(node, &permit.claimant(), permit.charges());
-        decisions::permit_batch(node, opened, origin.clone(), permit.rule(), &self.summary(permit), extra_writes, usage)
+        let (ctx, opened) = (&self.ctx, permit.subject().verified());
+        extra_writes.extend(limits::bucket_name_writes(ctx, permit));
+        let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
+        decisions::permit_batch(ctx, opened, origin.clone(), permit.rule(), &self.summary(permit), extra_writes, usage)
     }
 
     async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
-        decisions::commit_permit(&self.node, permit.subject().verified(), origin.clone(), permit.rule(), batch).await
+        decisions::commit_permit(&self.ctx, permit.subject().verified(), origin.clone(), permit.rule(), batch).await
     }
 
     async fn log_refusal(&self, opened: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
-        decisions::log_refusal(&self.node, opened, origin.clone(), refusal).await
+        decisions::log_refusal(&self.ctx, opened, origin.clone(), refusal).await
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {
-        approval::store_approvals(&self.node, permit.subject().verified(), permit.approvals()).await
+        approval::store_approvals(&self.ctx, permit.subject().verified(), permit.approvals()).await
     }
 }

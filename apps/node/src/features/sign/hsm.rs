@@ -1,10 +1,11 @@
 //! Signs with a key in this node's own HSM.
 
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::last_signed::SigningRole;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::sign::SignContext;
+use crate::net::wire::reply;
+use crate::pipeline::state::last_signed::SigningRole;
 use crate::pipeline::{self, Request, RunningRequest, Work};
-use crate::wire::reply;
+use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
@@ -19,39 +20,40 @@ use tally_signer::request::ClearedPermit;
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
 pub async fn sign(
-    node: &Arc<Node>,
+    ctx: &Arc<SignContext>,
     opened: VerifiedIntent,
     origin: Origin,
     held: HsmKeyEntry,
 ) -> Result<Vec<u8>, Refusal> {
-    let admit = |node: &Node, opened, _: Option<&[u8]>| {
+    let admit = |ctx: &SignContext, opened, _: Option<&[u8]>| {
         let key = (&*held.record, held.state());
-        Ok((admit_hsm_sign(opened, key, node.name(), &node.freezes.ledger(), &node.bundle(), now())?, SignInHsm))
+        Ok((admit_hsm_sign(opened, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, SignInHsm))
     };
-    pipeline::run(Request { node: node.clone(), opened, origin }, admit).await
+    pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), opened, origin }, admit).await
 }
 
 struct SignInHsm;
 
 impl Work for SignInHsm {
+    type Context = SignContext;
     type Operation = HsmSignRequest;
     type Response = Vec<u8>;
 
     /// The caller applies one timeout to both threshold and HSM signatures.
     const TIME_MAX: Duration = pipeline::UNLIMITED;
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &SignContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<SignContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let Intent { tenant, request_id, key, .. } = started.intent();
-        if node.store.inherited_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
+        if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
             let detail = "this node's previous machine has signed the request; fetch the result from another node";
             return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
         }
@@ -59,14 +61,14 @@ impl Work for SignInHsm {
         let subject = started.operation();
         let mut signatures = Vec::new();
         for job in subject.jobs().iter() {
-            let signature = node.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
+            let signature = ctx.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
             signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
         }
         let completed = started.complete(signatures).inspect_err(|_| {
             tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
         })?;
-        running.record(completed.batch(&node.boot, now())).await?;
-        node.record_signature(&key, SigningRole::Leader);
+        running.record(completed.batch(&ctx.boot, now())).await?;
+        ctx.record_signature(&key, SigningRole::Leader);
         let result = completed.to_bytes();
         running.announce_if_approved(&result);
         Ok(result)

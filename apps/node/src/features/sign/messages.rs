@@ -1,8 +1,8 @@
 //! Wire conversions of proposals and reports. `tally-signer` validates their content.
 
-use crate::limits;
-use crate::node::Node;
-use crate::wire;
+use crate::features::sign::SignContext;
+use crate::net::wire;
+use crate::pipeline::limits;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
@@ -11,7 +11,7 @@ use tally_signer::direct::{Offer, Reply};
 use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Reports};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
-pub(super) fn proposal_out(node: &Node, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
+pub(super) fn proposal_out(ctx: &SignContext, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
     let presigned = proposal.pooled.as_ref();
     v1::ProposeSignRequest {
         session: proposal.session.to_vec(),
@@ -24,12 +24,12 @@ pub(super) fn proposal_out(node: &Node, permit: &Permit, proposal: &Proposal) ->
         claims: proposal.reservations.clone(),
         abandonments: proposal.abandonments.iter().map(wire::signed_message_out).collect(),
         presignature: presigned.map(|presigned| presigned.presignature.0.to_vec()).unwrap_or_default(),
-        offer: presigned.and_then(|presigned| presigned.offer.as_ref()).map(|offer| offer_out(node, offer)),
+        offer: presigned.and_then(|presigned| presigned.offer.as_ref()).map(|offer| offer_out(ctx, offer)),
     }
 }
 
 pub(super) fn presigned_in(
-    node: &Node,
+    ctx: &SignContext,
     leader: &NodeName,
     presignature: &[u8],
     offer: Option<v1::Offer>,
@@ -38,30 +38,27 @@ pub(super) fn presigned_in(
         return Ok(None);
     }
     let presignature = Digest::from_slice(presignature).ok_or_else(|| Refusal::malformed("presignature"))?;
-    Ok(Some(ProposedPresignature {
-        presignature,
-        offer: offer.map(|offer| offer_in(node, leader, offer)).transpose()?,
-    }))
+    Ok(Some(ProposedPresignature { presignature, offer: offer.map(|offer| offer_in(ctx, leader, offer)).transpose()? }))
 }
 
-pub(super) fn offer_out(node: &Node, offer: &Offer) -> v1::Offer {
+pub(super) fn offer_out(ctx: &SignContext, offer: &Offer) -> v1::Offer {
     v1::Offer {
         vote: Some(wire::signed_message_out(&offer.vote)),
         opening: offer.opening.to_vec(),
-        leaf: node.last_log_entry(),
+        leaf: ctx.last_log_entry(),
     }
 }
 
 /// Parses an offer, and keeps the signed log position that came with its vote.
-fn offer_in(node: &Node, peer: &NodeName, offer: v1::Offer) -> Result<Offer, Refusal> {
-    node.fences.record_last_entry(peer, offer.leaf.map(wire::signed_message_in));
+fn offer_in(ctx: &SignContext, peer: &NodeName, offer: v1::Offer) -> Result<Offer, Refusal> {
+    ctx.fences.record_last_entry(peer, offer.leaf.map(wire::signed_message_in));
     let read = offer.vote.map(wire::signed_message_in).zip(offer.opening.try_into().ok());
     let bad = || Refusal::new(Reason::ProtocolViolation).with("node", peer.as_str()).with("field", "offer");
     read.map(|(vote, opening)| Offer { vote, opening }).ok_or_else(bad)
 }
 
 pub(super) fn proposal_response_in(
-    node: &Node,
+    ctx: &SignContext,
     peer: &NodeName,
     response: v1::ProposeSignResponse,
 ) -> Result<ProposalResponse, Refusal> {
@@ -72,7 +69,7 @@ pub(super) fn proposal_response_in(
     } else if response.out_of_stock {
         ProposalResponse::PresignatureMissing
     } else if let Some(offer) = response.offer {
-        ProposalResponse::Signed(Box::new(Reply { offer: offer_in(node, peer, offer)?, partial: response.partial }))
+        ProposalResponse::Signed(Box::new(Reply { offer: offer_in(ctx, peer, offer)?, partial: response.partial }))
     } else {
         ProposalResponse::Joined(())
     })

@@ -5,9 +5,11 @@
 //! batch that records the failure. Counting one interruption per start therefore covers every unrecorded failure,
 //! however many sessions were open.
 
-use crate::disk::{self, commit};
-use crate::node::sessions::SessionHandle;
-use crate::node::{Node, fresh_rng, now};
+use crate::clock::now;
+use crate::features::sign::SignContext;
+use crate::features::sign::sessions::SessionHandle;
+use crate::randomness::fresh_rng;
+use crate::state::disk::{self, commit};
 use rand::Rng as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A session's mark on the disk. Dropping it removes the mark, unless one of the session's checks has failed.
 pub struct CheckMarker {
-    node: Arc<Node>,
+    ctx: Arc<SignContext>,
     id: Digest,
     key: KeyName,
     epoch: Epoch,
@@ -63,13 +65,13 @@ impl CheckMarker {
     ///
     /// # Errors
     /// `SIGNERS` during a shutdown.
-    pub fn new(node: &Arc<Node>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
+    pub fn new(ctx: &Arc<SignContext>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
         // Use a random ID. The leader chooses the session ID, and could reuse it to remove the mark of a failed check.
         let mut id = Digest([0; 32]);
         fresh_rng().fill_bytes(&mut id.0);
-        node.checks.open()?;
+        ctx.checks.open()?;
         let (key, epoch, peers) = (record.name.clone(), record.epoch, peers.to_vec());
-        Ok(Self { node: node.clone(), id, key, epoch, peers, state: State::Open })
+        Ok(Self { ctx: ctx.clone(), id, key, epoch, peers, state: State::Open })
     }
 
     /// The id under which the mark is stored.
@@ -82,12 +84,12 @@ impl CheckMarker {
     /// # Errors
     /// When a peer was banned or blocked meanwhile, or the node is shutting down.
     pub async fn begin_check(&self) -> Result<Vec<OwnedMutexGuard<()>>, SessionError> {
-        let Self { node, key, epoch, peers, .. } = self;
-        let guards = node.checks.lock(key, peers).await;
-        if let Some(peer) = node.bans.find_banned(key, peers) {
+        let Self { ctx, key, epoch, peers, .. } = self;
+        let guards = ctx.checks.lock(key, peers).await;
+        if let Some(peer) = ctx.bans.find_banned(key, peers) {
             return Err(SessionError::Banned { peer });
         }
-        let allowed = peers.iter().try_for_each(|peer| node.checks.allow(key, *epoch, node.name(), peer));
+        let allowed = peers.iter().try_for_each(|peer| ctx.checks.allow(key, *epoch, ctx.name(), peer));
         allowed.map(|()| guards).map_err(SessionError::Own)
     }
 
@@ -96,7 +98,7 @@ impl CheckMarker {
         let SessionError::Fault(fault) = error else { return };
         if matches!(fault, Fault::Crashed { culprit: None, .. }) {
             // Nobody can be banned, but the peer that caused the crash must not get a second guess.
-            self.peers.iter().for_each(|peer| self.node.checks.block(&self.key, self.epoch, peer, now()));
+            self.peers.iter().for_each(|peer| self.ctx.checks.block(&self.key, self.epoch, peer, now()));
             self.state = State::Failed;
         } else if fault.party_to_ban().is_some() {
             self.state = State::Failed;
@@ -112,22 +114,22 @@ impl CheckMarker {
 impl Drop for CheckMarker {
     fn drop(&mut self) {
         match self.state {
-            State::Removed => self.node.checks.close(),
+            State::Removed => self.ctx.checks.close(),
             // The session stays open, so that a shutdown leaves the mark for the next start to count.
             State::Failed => {}
             State::Open => {
                 let Ok(runtime) = Handle::try_current() else { return };
-                let (node, session) = (self.node.clone(), self.id);
+                let (ctx, session) = (self.ctx.clone(), self.id);
                 runtime.spawn(async move {
                     // If this write fails, the shutdown removes the mark.
                     drop(
                         commit(
-                            &node,
+                            &ctx,
                             WriteBatch { writes: vec![Write::CheckDone { session }], log_entries: Vec::new() },
                         )
                         .await,
                     );
-                    node.checks.close();
+                    ctx.checks.close();
                 });
             }
         }
@@ -139,29 +141,29 @@ impl Drop for CheckMarker {
 /// # Errors
 /// As [`commit`]. The session then keeps its mark.
 pub async fn commit_and_remove(
-    node: &Node,
+    ctx: &SignContext,
     mut batch: WriteBatch,
     mark: &mut Option<CheckMarker>,
 ) -> Result<(), Refusal> {
     batch.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
-    commit(node, batch).await?;
+    commit(ctx, batch).await?;
     mark.take().into_iter().for_each(CheckMarker::set_removed);
     Ok(())
 }
 
 /// Waits for `stop`, then ends all sessions that run checks, and waits until their verdicts are on the disk.
-pub async fn drain_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
+pub async fn drain_after(stop: impl Future<Output = ()>, ctx: Arc<SignContext>) {
     stop.await;
-    let open = node.checks.stop();
+    let open = ctx.checks.stop();
     if open > 0 {
         tracing::info!(open, "the shutdown is waiting for open checks");
     }
     let drained = async {
-        node.checks.all_closed().await;
+        ctx.checks.all_closed().await;
         // No check has an unwritten failure now, so any mark that is left is one whose removal has failed.
-        let left = node.store.pending_checks()?.into_iter();
+        let left = ctx.store.pending_checks()?.into_iter();
         let writes: Vec<_> = left.map(|mark| Write::CheckDone { session: mark.session }).collect();
-        if writes.is_empty() { Ok(()) } else { commit(&node, WriteBatch { writes, log_entries: Vec::new() }).await }
+        if writes.is_empty() { Ok(()) } else { commit(&ctx, WriteBatch { writes, log_entries: Vec::new() }).await }
     };
     if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(()))) {
         tracing::error!("the verdicts of some checks are not on the disk; the next start counts an interruption");
@@ -204,10 +206,10 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
 }
 
 /// The interrupted checks of the shares that are in use.
-pub fn interrupted(node: &Node) -> Vec<InterruptedCheck> {
+pub fn interrupted(ctx: &SignContext) -> Vec<InterruptedCheck> {
     let in_use = |(epoch, check): &(Epoch, InterruptedCheck)| {
-        node.keys.get(&check.key).is_some_and(|held| held.record.epoch == *epoch)
-            && node.retirements.get(&check.key).is_none()
+        ctx.keys.get(&check.key).is_some_and(|held| held.record.epoch == *epoch)
+            && ctx.retirements.get(&check.key).is_none()
     };
-    node.checks.counts().into_iter().filter(in_use).map(|(_, check)| check).collect()
+    ctx.checks.counts().into_iter().filter(in_use).map(|(_, check)| check).collect()
 }

@@ -2,10 +2,11 @@
 
 use super::drive::drive_presigning;
 use super::host::NodeHost;
-use crate::node::backoff::Backoff;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::sign::SignContext;
+use crate::net::wire;
+use crate::state::backoff::Backoff;
 use crate::timings::Task;
-use crate::wire;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,28 +26,28 @@ const SWEEP_EVERY: Duration = Duration::from_millis(500);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maintains the pool until the node stops. No peer can delay the sweep.
-pub async fn maintain(node: Arc<Node>) {
-    let host = NodeHost::new(&node);
+pub async fn maintain(ctx: Arc<SignContext>) {
+    let host = NodeHost::new(&ctx);
     let sweeping = async {
         loop {
             presign::sweep(&host);
-            node.metrics.count_round(Task::Presign);
+            ctx.metrics.count_round(Task::Presign);
             tokio::time::sleep(SWEEP_EVERY).await;
         }
     };
-    tokio::join!(sweeping, fill(&node, &host));
+    tokio::join!(sweeping, fill(&ctx, &host));
 }
 
 /// Refills the pool, one session at a time and round-robin over the keys.
-async fn fill(node: &Node, host: &NodeHost) {
+async fn fill(ctx: &SignContext, host: &NodeHost) {
     let mut failing = HashMap::new();
     loop {
         let shortfalls =
-            if node.check_can_participate().is_ok() { node.presignatures.shortfalls(now()) } else { Vec::new() };
+            if ctx.check_can_participate().is_ok() { ctx.presignatures.shortfalls(now()) } else { Vec::new() };
         failing.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
         let mut is_behind = false;
         for (key, count) in shortfalls {
-            let generated = refill(node, host, &key, count, &mut failing).await;
+            let generated = refill(ctx, host, &key, count, &mut failing).await;
             is_behind |= generated.is_some_and(|generated| generated < count);
         }
         if !is_behind {
@@ -58,17 +59,17 @@ async fn fill(node: &Node, host: &NodeHost) {
 /// Makes up to `count` presignatures with the best peers, and returns the number on success. After a failure, the
 /// session's peers are skipped for a backoff period.
 async fn refill(
-    node: &Node,
+    ctx: &SignContext,
     host: &NodeHost,
     key: &KeyName,
     count: usize,
     failing: &mut HashMap<(KeyName, NodeName), Backoff>,
 ) -> Option<usize> {
     let record = presign::signing_key(host, key).ok()?;
-    let mut peers = node.peers.by_reachability();
+    let mut peers = ctx.peers.by_reachability();
     peers.retain(|peer| {
         // Nodes of the first release lack the call.
-        let is_supported = node.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
+        let is_supported = ctx.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
         let is_due = failing.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
         is_supported && is_due && presign::can_request(host, &record, peer)
     });
@@ -94,7 +95,7 @@ async fn refill(
 /// # Errors
 /// A [`Refusal`].
 pub async fn on_request(
-    node: Arc<Node>,
+    ctx: Arc<SignContext>,
     leader: NodeName,
     request: v1::PresignRequest,
 ) -> Result<v1::PresignResponse, Refusal> {
@@ -105,8 +106,8 @@ pub async fn on_request(
         signers: request.signers,
         count: usize::try_from(request.count).unwrap_or(usize::MAX),
     };
-    let (slot, start) = presign::join(&NodeHost::new(&node), leader, &params).await?;
+    let (slot, start) = presign::join(&NodeHost::new(&ctx), leader, &params).await?;
     // The driver logs a failure and tells the other members.
-    tokio::spawn(async move { drive_presigning(&node, slot, start).await });
+    tokio::spawn(async move { drive_presigning(&ctx, slot, start).await });
     Ok(v1::PresignResponse {})
 }

@@ -1,14 +1,13 @@
 //! Protocol sessions that this node takes part in, and the bounded inbox of each.
 
 use crate::net::load::SESSIONS_MAX;
-pub use crate::wire::SessionKey;
+pub use crate::net::wire::SessionKey;
+use crate::state::inbox::Inbound;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::boot::SignedMessage;
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_signer::reservations::BucketConflict;
 use tally_signer::session::Members;
 use tokio::sync::mpsc;
 
@@ -21,19 +20,6 @@ const INBOX_MAX: usize = 48;
 const EARLY_AGE_MAX: Duration = Duration::from_secs(5);
 const EARLY_MESSAGES_MAX: usize = 256;
 const EARLY_BYTES_MAX: usize = 256;
-
-/// An event in a session's inbox.
-#[derive(Debug)]
-pub enum Inbound {
-    /// A member's message.
-    Message(NodeName, Vec<u8>),
-    /// A message to this member could not be delivered.
-    Unreachable(NodeName),
-    /// A voter outside the signer set S has voted.
-    Vote(SignedMessage),
-    /// A voter outside the signer set S refuses to vote, with its reason and the conflicting reservations.
-    NoVote(NodeName, Refusal, Vec<BucketConflict>),
-}
 
 /// All sessions of this node.
 #[derive(Default)]

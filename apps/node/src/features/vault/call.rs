@@ -3,12 +3,12 @@
 
 mod tasks;
 
-use crate::hsm_backup;
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::issue::{Card, card, subject};
+use crate::features::vault::state::LoadedDomain;
+use crate::features::vault::{self, VaultContext};
 use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
-use crate::vault;
-use crate::vault::issue::{Card, card, subject};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::store::tokens::TokenRow;
@@ -57,35 +57,47 @@ impl AttachedCard {
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain.
-pub async fn call(call: Call, action: Action, attached: AttachedCard) -> Result<Reply, Refusal> {
-    pipeline::run(call.verify(action).await?, move |node, opened, previous| admit(node, opened, previous, &attached))
-        .await
+pub async fn call(
+    ctx: Arc<VaultContext>,
+    call: Call,
+    action: Action,
+    attached: AttachedCard,
+) -> Result<Reply, Refusal> {
+    pipeline::run(&ctx, call.verify(action).await?, move |ctx, opened, previous| {
+        admit(ctx, opened, previous, &attached)
+    })
+    .await
 }
 
 /// Decides on a call or a stream, and loads its domain.
 pub(super) fn decide(
-    node: &Node,
+    ctx: &VaultContext,
     opened: VerifiedIntent,
     previous: Option<&[u8]>,
 ) -> Result<(Permit<TokenCall>, Arc<LoadedDomain>), Refusal> {
     // If this is no longer the bundle that `opened` names, the store rejects the write, and the client retries.
-    vault::with_domain(node, opened, |opened, domain, _| {
-        admit_token(opened, domain, previous.is_some(), node.name(), &node.bundle(), now())
+    vault::with_domain(ctx, opened, |opened, domain, _| {
+        admit_token(opened, domain, previous.is_some(), ctx.name(), &ctx.bundle(), now())
     })
 }
 
 /// Decides a call and validates its input, so that an invalid call uses no limit budget.
-fn admit(node: &Node, opened: VerifiedIntent, previous: Option<&[u8]>, attached: &AttachedCard) -> Admitted<CardCall> {
-    let (permit, loaded) = decide(node, opened, previous)?;
+fn admit(
+    ctx: &VaultContext,
+    opened: VerifiedIntent,
+    previous: Option<&[u8]>,
+    attached: &AttachedCard,
+) -> Admitted<CardCall> {
+    let (permit, loaded) = decide(ctx, opened, previous)?;
     let task = match (&permit.operation().call, previous) {
         (Order::Reveal { token, form }, _) => {
-            Task::Reveal(Box::new(usable_row(node, &loaded, token, previous.is_some())?), *form)
+            Task::Reveal(Box::new(usable_row(ctx, &loaded, token, previous.is_some())?), *form)
         }
         (Order::Search { card: commitment }, _) => {
             let card = attached.card(commitment)?;
             loaded.check_subject(card.subject.as_ref())?;
-            node.check_owner()?;
-            node.vaults.check_enumeration(&permit.intent().client, &card.pan)?;
+            ctx.check_owner()?;
+            ctx.vaults.check_enumeration(&permit.intent().client, &card.pan)?;
             Task::Search(card)
         }
         (Order::Show { token }, _) => Task::Show(token.clone()),
@@ -121,6 +133,7 @@ enum Task {
 }
 
 impl Work for CardCall {
+    type Context = VaultContext;
     type Operation = TokenCall;
     type Response = Reply;
 
@@ -128,13 +141,13 @@ impl Work for CardCall {
     const TIME_MAX: Duration = Duration::from_secs(10);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(None)
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
@@ -143,7 +156,7 @@ impl Work for CardCall {
             started.operation().call,
             Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. }
         );
-        let worker = Worker { node, loaded: self.loaded, started, running };
+        let worker = Worker { ctx, loaded: self.loaded, started, running };
         let message = match self.task {
             Task::Reveal(row, form) => return worker.reveal(*row, form).await,
             Task::Repeat(result) => result,
@@ -155,7 +168,7 @@ impl Work for CardCall {
             Task::DeleteSubject(subject) => worker.delete_subject(&subject).await?,
         };
         if needs_backup {
-            hsm_backup::wait_until_saved(node, &worker.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&ctx.hsm_backup, &worker.started.intent().key).await?;
         }
         Ok(Reply { message, secret: None })
     }
@@ -167,8 +180,13 @@ impl Work for CardCall {
 
 /// Returns the row of a card token that may be revealed now. If the same intent reveals it `is_repeat`, a used-up card
 /// token is accepted.
-pub fn usable_row(node: &Node, loaded: &LoadedDomain, token: &CardToken, is_repeat: bool) -> Result<TokenRow, Refusal> {
-    let row = find(node, loaded, token)?;
+pub fn usable_row(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    token: &CardToken,
+    is_repeat: bool,
+) -> Result<TokenRow, Refusal> {
+    let row = find(ctx, loaded, token)?;
     if loaded.mode().is_none() {
         return Err(Reason::DomainOneWay.into());
     }
@@ -180,8 +198,8 @@ pub fn usable_row(node: &Node, loaded: &LoadedDomain, token: &CardToken, is_repe
 }
 
 /// Returns the row of a card token, whatever its state.
-fn find(node: &Node, loaded: &LoadedDomain, token: &CardToken) -> Result<TokenRow, Refusal> {
-    let row = node.vaults.store.token(&loaded.domain, token)?;
+fn find(ctx: &VaultContext, loaded: &LoadedDomain, token: &CardToken) -> Result<TokenRow, Refusal> {
+    let row = ctx.vaults.store.token(&loaded.domain, token)?;
     row.ok_or(Reason::TokenNotFound.into())
 }
 

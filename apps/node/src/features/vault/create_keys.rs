@@ -1,10 +1,11 @@
 //! Creates keys for token domains in each of the node's HSMs. A key that was created but not stored has wrapped
 //! nothing, and its ID is not recorded anywhere.
 
-use crate::hsm_backup;
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, fresh_rng};
-use crate::wire::reply;
+use crate::features::hsm_backup;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::net::wire::reply;
+use crate::randomness::fresh_rng;
 use rand::Rng as _;
 use tally_domain::ports::hsm::{HsmError, IndexKeyId, KekId, SealParams, VaultKey};
 use tally_domain::ports::store::tokens::{DomainKek, KekKind, NewDomain, WrappedKey};
@@ -23,15 +24,20 @@ const HSM_ATTEMPTS_MAX: u32 = 3;
 ///
 /// # Errors
 /// `HSM`.
-pub async fn first_keys(node: &Node, checked: &Checked, name: &KeyName, at: UnixMillis) -> Result<NewDomain, Refusal> {
+pub async fn first_keys(
+    ctx: &VaultContext,
+    checked: &Checked,
+    name: &KeyName,
+    at: UnixMillis,
+) -> Result<NewDomain, Refusal> {
     let spec = checked.spec();
-    let index_key = new_index_key(node).await?;
+    let index_key = new_index_key(ctx).await?;
     let data_key = match spec.keeping {
         Reversibility::OneWay => None,
         Reversibility::Reversible { mode, .. } => {
-            let kek = new_kek(node, mode).await?;
+            let kek = new_kek(ctx, mode).await?;
             let aad = data_key_aad(&spec.domain, DataKeyNumber(1)).0.to_vec();
-            Some((kek, wrapped(node, kek, aad, name, KekNumber::FIRST).await?))
+            Some((kek, wrapped(ctx, kek, aad, name, KekNumber::FIRST).await?))
         }
     };
     Ok(NewDomain {
@@ -50,27 +56,27 @@ pub async fn first_keys(node: &Node, checked: &Checked, name: &KeyName, at: Unix
 /// # Errors
 /// `HSM`.
 pub async fn new_data_key(
-    node: &Node,
+    ctx: &VaultContext,
     loaded: &LoadedDomain,
     kek: DomainKek,
     version: KekNumber,
 ) -> Result<WrappedKey, Refusal> {
     let next = loaded.data_keys.last().map_or(1, |last| last.number.0.saturating_add(1));
     let aad = data_key_aad(&loaded.domain, DataKeyNumber(next)).0.to_vec();
-    wrapped(node, kek, aad, &loaded.name()?, version).await
+    wrapped(ctx, kek, aad, &loaded.name()?, version).await
 }
 
 /// Makes a KEK for domains of a mode.
 ///
 /// # Errors
 /// `HSM`.
-pub async fn new_kek(node: &Node, mode: Mode) -> Result<DomainKek, Refusal> {
+pub async fn new_kek(ctx: &VaultContext, mode: Mode) -> Result<DomainKek, Refusal> {
     let mut error = HsmError::Busy;
     for _ in 0..HSM_ATTEMPTS_MAX {
         let object = KekId(random_id());
         let (kind, created) = match mode {
-            Mode::Hybrid => (KekKind::Sealing, sealing_kek(node, object).await),
-            Mode::Strict => (KekKind::Wrapping, vault_key(node, VaultKey::Wrapping(object)).await),
+            Mode::Hybrid => (KekKind::Sealing, sealing_kek(ctx, object).await),
+            Mode::Strict => (KekKind::Wrapping, vault_key(ctx, VaultKey::Wrapping(object)).await),
         };
         match created {
             Ok(()) => return Ok(DomainKek { object, kind }),
@@ -85,11 +91,11 @@ pub async fn new_kek(node: &Node, mode: Mode) -> Result<DomainKek, Refusal> {
 ///
 /// # Errors
 /// `HSM`.
-pub async fn new_index_key(node: &Node) -> Result<IndexKeyId, Refusal> {
+pub async fn new_index_key(ctx: &VaultContext) -> Result<IndexKeyId, Refusal> {
     let mut error = HsmError::Busy;
     for _ in 0..HSM_ATTEMPTS_MAX {
         let id = IndexKeyId(random_id());
-        match vault_key(node, VaultKey::Index(id)).await {
+        match vault_key(ctx, VaultKey::Index(id)).await {
             Ok(()) => return Ok(id),
             Err(CreateError::Primary(timed_out @ HsmError::Deadline { .. })) => error = timed_out,
             Err(other) => return Err(other.into()),
@@ -123,26 +129,30 @@ impl From<CreateError> for Refusal {
 
 /// Creates an encrypting KEK in all of the node's HSMs or in none. If only the primary had it, the domain would be lost
 /// with the primary, without warning.
-async fn sealing_kek(node: &Node, id: KekId) -> Result<(), CreateError> {
-    let created =
-        hsm_backup::create::kek(node, id).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+async fn sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateError> {
+    let created = hsm_backup::create::kek(&ctx.hsm_backup, id)
+        .await
+        .map_err(CreateError::Backup)?
+        .map_err(CreateError::Primary)?;
     let Some(transfer) = created.transfer else { return Ok(()) };
-    let cause = match node.hsm.replicate_kek(id, transfer).await {
+    let cause = match ctx.hsm.replicate_kek(id, transfer).await {
         Ok(check_value) if check_value == created.check_value => return Ok(()),
         Ok(_) => HsmError::Integrity,
         Err(error) => error,
     };
-    warn_if_not_destroyed(node.hsm.destroy_kek(id).await);
+    warn_if_not_destroyed(ctx.hsm.destroy_kek(id).await);
     Err(CreateError::Standby(cause))
 }
 
 /// As `sealing_kek`, for a key that serves a single domain.
-async fn vault_key(node: &Node, key: VaultKey) -> Result<(), CreateError> {
-    let created =
-        hsm_backup::create::vault_key(node, key).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+async fn vault_key(ctx: &VaultContext, key: VaultKey) -> Result<(), CreateError> {
+    let created = hsm_backup::create::vault_key(&ctx.hsm_backup, key)
+        .await
+        .map_err(CreateError::Backup)?
+        .map_err(CreateError::Primary)?;
     let Some(transfer) = created else { return Ok(()) };
-    let Err(cause) = node.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
-    warn_if_not_destroyed(node.hsm.destroy_vault_key(key).await);
+    let Err(cause) = ctx.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
+    warn_if_not_destroyed(ctx.hsm.destroy_vault_key(key).await);
     Err(CreateError::Standby(cause))
 }
 
@@ -155,7 +165,7 @@ fn warn_if_not_destroyed(destroyed: Result<(), HsmError>) {
 }
 
 async fn wrapped(
-    node: &Node,
+    ctx: &VaultContext,
     kek: DomainKek,
     aad: Vec<u8>,
     name: &KeyName,
@@ -164,9 +174,9 @@ async fn wrapped(
     let created = match kek.kind {
         KekKind::Sealing => {
             let under = SealParams { kek: kek.object, aad };
-            node.hsm.generate_data_key(DATA_KEY_BYTES, under).await.map(|key| key.sealed)
+            ctx.hsm.generate_data_key(DATA_KEY_BYTES, under).await.map(|key| key.sealed)
         }
-        KekKind::Wrapping => node.hsm.create_strict_key(kek.object).await,
+        KekKind::Wrapping => ctx.hsm.create_strict_key(kek.object).await,
     };
     let wrapped = created.map_err(|e| reply::from_hsm_error(&e))?;
     Ok(WrappedKey { kek: name.clone(), kek_version, wrapped })

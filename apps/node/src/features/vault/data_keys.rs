@@ -5,8 +5,8 @@ mod locked;
 
 pub use locked::LockedKey;
 
-use crate::node::vaults::LoadedDomain;
-use crate::wire::reply;
+use crate::features::vault::state::LoadedDomain;
+use crate::net::wire::reply;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
 //! Changes this node's token domains. Long work, such as a rotation, continues in the background.
 
-use crate::hsm_backup;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::{self, LoadedDomain, VaultContext};
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
-use crate::vault;
-use crate::vault::LoadedDomain;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +21,17 @@ use tally_tokenization::{DomainChange, RotatedKey};
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
-pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
+pub async fn change(ctx: Arc<VaultContext>, call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeDomain).await?;
-    let (node, key) = (request.node.clone(), request.opened.intent().key.clone());
-    let response = pipeline::run(request, admit).await?;
-    hsm_backup::wait_until_saved(&node, &key).await.map(|()| response)
+    let key = request.opened.intent().key.clone();
+    let response = pipeline::run(&ctx, request, admit).await?;
+    hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)
 }
 
-fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
-    let (permit, loaded) = vault::with_domain(node, opened, |opened, domain, loaded| {
+fn admit(ctx: &VaultContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
+    let (permit, loaded) = vault::with_domain(ctx, opened, |opened, domain, loaded| {
         let spec = loaded.map(|loaded| loaded.checked.spec());
-        admit_change_domain(opened, domain, spec, node.name(), &node.bundle(), now())
+        admit_change_domain(opened, domain, spec, ctx.name(), &ctx.bundle(), now())
     })?;
     Ok((permit, ChangeDomain(loaded)))
 }
@@ -40,35 +39,36 @@ fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Chan
 struct ChangeDomain(Arc<LoadedDomain>);
 
 impl Work for ChangeDomain {
+    type Context = VaultContext;
     type Operation = PlannedDomainChange;
     type Response = Vec<u8>;
 
     /// Allows for the HSM to create or destroy several keys.
     const TIME_MAX: Duration = Duration::from_secs(30);
 
-    async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> ActionLock<'a> {
-        Some(node.vaults.change_lock().await)
+    async fn prepare<'a>(ctx: &'a Arc<VaultContext>, _: &Intent) -> ActionLock<'a> {
+        Some(ctx.vaults.change_lock().await)
     }
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &VaultContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let (Self(loaded), change) = (self, started.operation().change);
-        let response = v1::ChangeDomainResponse { rule: started.rule().into(), home: node.name().to_string() };
-        let recorded = match writes_for(node, change, &loaded).await {
-            Ok(writes) => running.record(started.batch(writes, response.encode_to_vec(), &node.boot, now())).await,
+        let response = v1::ChangeDomainResponse { rule: started.rule().into(), home: ctx.name().to_string() };
+        let recorded = match writes_for(ctx, change, &loaded).await {
+            Ok(writes) => running.record(started.batch(writes, response.encode_to_vec(), &ctx.boot, now())).await,
             Err(refusal) => Err(refusal),
         };
-        node.vaults.invalidate(&loaded.domain);
+        ctx.vaults.invalidate(&loaded.domain);
         recorded?;
-        follow_up(node, change, &loaded).await?;
+        follow_up(ctx, change, &loaded).await?;
         tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain was changed");
         Ok(response.encode_to_vec())
     }
@@ -80,7 +80,11 @@ impl Work for ChangeDomain {
 }
 
 /// Creates the keys that a change needs in the HSM, and returns the writes that store the change.
-async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
+async fn writes_for(
+    ctx: &Arc<VaultContext>,
+    change: DomainChange,
+    loaded: &LoadedDomain,
+) -> Result<Vec<Write>, Refusal> {
     let at = now();
     let domain = loaded.domain.clone();
     let key = |write| Write::Vault(VaultWrite::Key(write));
@@ -89,22 +93,22 @@ async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomai
     };
     let writes = match change {
         DomainChange::Rotate(RotatedKey::Kek) => {
-            let kek = vault::new_kek(node, loaded.mode().ok_or(Reason::DomainOneWay)?).await?;
+            let kek = vault::new_kek(ctx, loaded.mode().ok_or(Reason::DomainOneWay)?).await?;
             vec![key(KeyWrite::AddKek { domain: domain.clone(), kek, at })]
         }
         DomainChange::Rotate(RotatedKey::Data) => {
-            check_idle(node, loaded, RotationKind::DataKey)?;
+            check_idle(ctx, loaded, RotationKind::DataKey)?;
             let kek = loaded.current_kek().ok_or(Reason::DomainOneWay)?;
-            let wrapped = vault::new_data_key(node, loaded, kek.kek, kek.number).await?;
+            let wrapped = vault::new_data_key(ctx, loaded, kek.kek, kek.number).await?;
             vec![key(KeyWrite::AddDataKey { domain: domain.clone(), key: wrapped, shred: false, at })]
         }
         DomainChange::Rotate(RotatedKey::Index) => {
             loaded.mode().ok_or(Reason::DomainOneWay)?;
-            check_idle(node, loaded, RotationKind::IndexKey)?;
-            let object = vault::new_index_key(node).await?.0;
+            check_idle(ctx, loaded, RotationKind::IndexKey)?;
+            let object = vault::new_index_key(ctx).await?.0;
             vec![key(KeyWrite::AddIndexKey { domain: domain.clone(), object, shred: false, at })]
         }
-        DomainChange::Shred => shred(node, loaded).await?,
+        DomainChange::Shred => shred(ctx, loaded).await?,
         DomainChange::Pause(key_kind) => vec![set(rotated(key_kind)?, RotationState::Paused)],
         DomainChange::Continue(key_kind) => vec![set(rotated(key_kind)?, RotationState::Running)],
         DomainChange::Retire(RotatedKey::Kek, number) => {
@@ -114,7 +118,7 @@ async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomai
             vec![key(KeyWrite::RetireDataKey { domain: domain.clone(), number: DataKeyNumber(number), at })]
         }
         DomainChange::Retire(RotatedKey::Index, number) => {
-            if !vault::retire_index(node, loaded, IndexKeyNumber(number)).await? {
+            if !vault::retire_index(ctx, loaded, IndexKeyNumber(number)).await? {
                 return Err(Reason::VersionState.into());
             }
             Vec::new()
@@ -127,15 +131,15 @@ async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomai
 }
 
 /// Makes new keys of every kind, and starts rotations that destroy the old ones.
-async fn shred(node: &Arc<Node>, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
+async fn shred(ctx: &Arc<VaultContext>, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
     let mode = loaded.mode().ok_or(Reason::DomainOneWay)?;
-    check_idle(node, loaded, RotationKind::DataKey)?;
-    check_idle(node, loaded, RotationKind::IndexKey)?;
+    check_idle(ctx, loaded, RotationKind::DataKey)?;
+    check_idle(ctx, loaded, RotationKind::IndexKey)?;
     let (domain, at) = (loaded.domain.clone(), now());
-    let kek = vault::new_kek(node, mode).await?;
+    let kek = vault::new_kek(ctx, mode).await?;
     let number = loaded.keks.last().map_or(KekNumber::FIRST, |last| last.number.next());
-    let wrapped = vault::new_data_key(node, loaded, kek, number).await?;
-    let object = vault::new_index_key(node).await?.0;
+    let wrapped = vault::new_data_key(ctx, loaded, kek, number).await?;
+    let object = vault::new_index_key(ctx).await?.0;
     let writes = [
         KeyWrite::AddKek { domain: domain.clone(), kek, at },
         KeyWrite::AddDataKey { domain: domain.clone(), key: wrapped, shred: true, at },
@@ -145,25 +149,25 @@ async fn shred(node: &Arc<Node>, loaded: &LoadedDomain) -> Result<Vec<Write>, Re
 }
 
 /// Does the change's follow-up work immediately. If that fails, background maintenance does it later.
-async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomain) -> Result<(), Refusal> {
+async fn follow_up(ctx: &Arc<VaultContext>, change: DomainChange, loaded: &LoadedDomain) -> Result<(), Refusal> {
     let outcome = match change {
-        DomainChange::Rotate(RotatedKey::Kek) => vault::rewrap(node, &*node.vaults.load(&loaded.domain)?).await,
-        DomainChange::Retire(..) | DomainChange::Delete => vault::destroy_marked_keys(node).await,
+        DomainChange::Rotate(RotatedKey::Kek) => vault::rewrap(ctx, &*ctx.vaults.load(&loaded.domain)?).await,
+        DomainChange::Retire(..) | DomainChange::Delete => vault::destroy_marked_keys(ctx).await,
         DomainChange::Suspend if loaded.mode().is_some() => {
-            node.hsm.evict_strict_keys().await.map_err(|e| crate::wire::reply::from_hsm_error(&e))
+            ctx.hsm.evict_strict_keys().await.map_err(|e| crate::net::wire::reply::from_hsm_error(&e))
         }
         _ => Ok(()),
     };
     if let Err(refusal) = outcome {
         tracing::warn!(%refusal, "the follow-up work of a token domain change failed and will be retried");
     }
-    node.vaults.wake.notify_one();
+    ctx.vaults.wake.notify_one();
     Ok(())
 }
 
 /// Refuses a rotation while another one of the same key is unfinished, before the HSM makes a key in vain.
-fn check_idle(node: &Node, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
-    let in_progress = vault::rotations(node, &loaded.domain)?;
+fn check_idle(ctx: &VaultContext, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
+    let in_progress = vault::rotations(ctx, &loaded.domain)?;
     if in_progress.iter().any(|row| row.kind == key_kind && row.state != RotationState::Finished) {
         return Err(Reason::RotationState.into());
     }

@@ -2,9 +2,11 @@
 //! conflict with stored rows, it resolves the conflicts and retries.
 
 use super::{encrypt, fingerprints};
-use crate::disk::{CommitError, write};
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, fresh_rng, now};
+use crate::clock::now;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::randomness::fresh_rng;
+use crate::state::disk::{CommitError, write};
 use std::sync::Arc;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
 use tally_domain::ports::store::{StoreError, Write, WriteBatch};
@@ -56,7 +58,7 @@ impl Issuance {
     /// # Errors
     /// `HSM`, `TAMPERED`: then no card has an outcome.
     pub async fn prepare(
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         client: &ClientId,
         loaded: Arc<LoadedDomain>,
         cards: Vec<Result<Card, Refusal>>,
@@ -69,7 +71,7 @@ impl Issuance {
         };
         let mut indices = Vec::with_capacity(cards.len());
         for (at, card) in cards.into_iter().enumerate() {
-            match card.and_then(|card| this.check_acceptable(node, client, &card).map(|()| card)) {
+            match card.and_then(|card| this.check_acceptable(ctx, client, &card).map(|()| card)) {
                 Ok(card) => {
                     this.cards.push(Some(card));
                     this.results.push(None);
@@ -81,13 +83,13 @@ impl Issuance {
                 }
             }
         }
-        this.generate(node, indices).await?;
+        this.generate(ctx, indices).await?;
         Ok(this)
     }
 
     /// Checks that the domain accepts the card. If the domain reuses card tokens, every call reveals whether a card is
     /// known, so the enumeration guard counts it.
-    fn check_acceptable(&self, node: &Node, client: &ClientId, card: &Card) -> Result<(), Refusal> {
+    fn check_acceptable(&self, ctx: &VaultContext, client: &ClientId, card: &Card) -> Result<(), Refusal> {
         let brand = card.pan.brand();
         if !self.loaded.checked.accepts(brand) {
             return Err(Refusal::new(Reason::CardBrand).with("brand", brand.as_str()));
@@ -96,8 +98,8 @@ impl Issuance {
         match self.loaded.checked.spec().reuse {
             Reuse::Random => Ok(()),
             Reuse::PerDomain | Reuse::PerSubject => {
-                node.check_owner()?;
-                node.vaults.check_enumeration(client, &card.pan)
+                ctx.check_owner()?;
+                ctx.vaults.check_enumeration(client, &card.pan)
             }
         }
     }
@@ -110,7 +112,7 @@ impl Issuance {
         }
     }
 
-    async fn generate(&mut self, node: &Arc<Node>, indices: Vec<usize>) -> Result<(), Refusal> {
+    async fn generate(&mut self, ctx: &Arc<VaultContext>, indices: Vec<usize>) -> Result<(), Refusal> {
         let (checked, domain) = (&self.loaded.checked, &self.loaded.domain);
         let format = checked.spec().format;
         let mut generated: Vec<(usize, CardToken)> = Vec::with_capacity(indices.len());
@@ -132,12 +134,12 @@ impl Issuance {
         let pans: Vec<&Pan> = generated.iter().filter_map(|(at, _)| card(at).map(|card| &card.pan)).collect();
         let mut prints: Vec<Vec<_>> = generated.iter().map(|_| Vec::with_capacity(2)).collect();
         for key in self.loaded.live_indexes() {
-            let of_key = fingerprints(node, &self.loaded, key, &pans).await?;
+            let of_key = fingerprints(ctx, &self.loaded, key, &pans).await?;
             prints.iter_mut().zip(of_key).for_each(|(all, print)| all.push((key.number, print)));
         }
         let rows: Vec<(&CardToken, &Pan)> =
             generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
-        let seals = encrypt(node, &self.loaded, &rows).await?;
+        let seals = encrypt(ctx, &self.loaded, &rows).await?;
         let at = now();
         let mut new = Vec::with_capacity(generated.len());
         for (((position, token), fingerprints), sealed) in generated.iter().zip(prints).zip(seals) {
@@ -167,7 +169,7 @@ impl Issuance {
     /// An error that applies to all cards, such as `STORAGE`, `FROZEN` or `TOKEN_DOMAIN_SUSPENDED`.
     pub async fn commit(
         mut self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         build_batch: impl Fn(Vec<Write>, &[IssueOutcome]) -> WriteBatch,
     ) -> Result<Vec<IssueOutcome>, Refusal> {
         for _ in 0..ROUNDS_MAX {
@@ -175,10 +177,10 @@ impl Issuance {
             let tokens: Vec<NewToken> = self.new.iter().map(|(_, new)| new.clone()).collect();
             let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens, at: now() };
             let writes = if self.new.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
-            match write(node, build_batch(writes, &outcomes)).await {
+            match write(ctx, build_batch(writes, &outcomes)).await {
                 Ok(()) => return Ok(outcomes),
                 Err(CommitError::Store(StoreError::Vault(VaultConflict::Tokens(conflicts)))) => {
-                    self.resolve_conflicts(node, conflicts).await?
+                    self.resolve_conflicts(ctx, conflicts).await?
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -199,7 +201,7 @@ impl Issuance {
 
     async fn resolve_conflicts(
         &mut self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         conflicts: Vec<(usize, TokenConflict)>,
     ) -> Result<(), Refusal> {
         let mut to_retry = Vec::new();
@@ -228,12 +230,12 @@ impl Issuance {
             self.new.iter().map(|(position, _)| *position).filter(|p| settled(p) || to_retry.contains(p)).collect();
         self.new.retain(|(position, _)| !removed.contains(position));
         if keys_changed {
-            node.vaults.invalidate(&self.loaded.domain);
-            self.loaded = node.vaults.load(&self.loaded.domain)?;
+            ctx.vaults.invalidate(&self.loaded.domain);
+            self.loaded = ctx.vaults.load(&self.loaded.domain)?;
             // Everything that was made with the old keys is made again.
             to_retry.extend(self.new.drain(..).map(|(position, _)| position));
         }
-        self.generate(node, to_retry).await
+        self.generate(ctx, to_retry).await
     }
 }
 

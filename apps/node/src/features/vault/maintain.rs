@@ -2,12 +2,13 @@
 //! purges deleted domains, and evicts data keys from memory. All of this resumes after a crash.
 
 use super::{DecryptedRow, decrypt, domain_of, encrypt, fingerprints, scrub_wal};
-use crate::disk::commit;
-use crate::node::backoff::Backoff;
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::net::wire::reply;
+use crate::state::backoff::Backoff;
+use crate::state::disk::commit;
 use crate::timings::{Task, timings};
-use crate::wire::reply;
 use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::ports::hsm::{SealParams, StrictKey, VaultKey};
@@ -31,16 +32,16 @@ const PAGES_MAX: u32 = 16;
 const PURGED_MAX: u32 = 1_000;
 
 /// Does the vault's background work for as long as the node runs.
-pub async fn run_maintenance(node: Arc<Node>) {
+pub async fn run_maintenance(ctx: Arc<VaultContext>) {
     let mut backoff = Backoff::default();
     loop {
-        let woken = node.vaults.wake.notified();
+        let woken = ctx.vaults.wake.notified();
         let _late = tokio::time::timeout(timings().vault, woken).await;
-        node.vaults.expire();
+        ctx.vaults.expire();
         if !backoff.is_due(Instant::now()) {
             continue;
         }
-        match round(&node).await {
+        match round(&ctx).await {
             Ok(()) => {
                 if backoff.record_success() {
                     tracing::info!("token domain maintenance has resumed");
@@ -52,35 +53,35 @@ pub async fn run_maintenance(node: Arc<Node>) {
                 }
             }
         }
-        node.metrics.count_round(Task::Vault);
+        ctx.metrics.count_round(Task::Vault);
     }
 }
 
-async fn round(node: &Arc<Node>) -> Result<(), Refusal> {
-    destroy_marked_keys(node).await?;
-    for row in node.vaults.store.token_domains()? {
-        let Some(held) = held(node, &row.domain) else { continue };
-        if node.freezes.ledger().check(&held).is_err() {
+async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
+    destroy_marked_keys(ctx).await?;
+    for row in ctx.vaults.store.token_domains()? {
+        let Some(held) = held(ctx, &row.domain) else { continue };
+        if ctx.freezes.ledger().check(&held).is_err() {
             continue;
         }
         if row.state == DomainState::Deleted {
-            purge(node, &row.domain).await?;
+            purge(ctx, &row.domain).await?;
             continue;
         }
-        let loaded = node.vaults.load(&row.domain)?;
-        rewrap(node, &loaded).await?;
+        let loaded = ctx.vaults.load(&row.domain)?;
+        rewrap(ctx, &loaded).await?;
         for key_kind in [RotationKind::DataKey, RotationKind::IndexKey] {
-            rotate(node, &row.domain, key_kind).await?;
+            rotate(ctx, &row.domain, key_kind).await?;
         }
     }
     Ok(())
 }
 
 /// Returns a domain's key name in the cluster, if this node is its home node.
-fn held(node: &Node, domain: &TokenDomain) -> Option<KeyName> {
+fn held(ctx: &VaultContext, domain: &TokenDomain) -> Option<KeyName> {
     let name = KeyName::parse(domain.name.as_str()).ok()?;
-    let held = node.hsm_keys.get(&name)?;
-    let ours = domain_of(&held.record).is_ok_and(|of| of == *domain) && held.record.home == *node.name();
+    let held = ctx.hsm_keys.get(&name)?;
+    let ours = domain_of(&held.record).is_ok_and(|of| of == *domain) && held.record.home == *ctx.name();
     ours.then_some(name)
 }
 
@@ -88,30 +89,30 @@ fn held(node: &Node, domain: &TokenDomain) -> Option<KeyName> {
 ///
 /// # Errors
 /// `HSM`, `STORAGE`.
-pub async fn destroy_marked_keys(node: &Arc<Node>) -> Result<(), Refusal> {
-    let marked = node.vaults.store.keys_to_destroy()?;
+pub async fn destroy_marked_keys(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
+    let marked = ctx.vaults.store.keys_to_destroy()?;
     if marked.is_empty() {
         return Ok(());
     }
     for key in marked {
         let destroyed = match key {
-            KeyToDestroy::Kek(kek) if kek.kind == KekKind::Sealing => node.hsm.destroy_kek(kek.object).await,
-            KeyToDestroy::Kek(kek) => node.hsm.destroy_vault_key(VaultKey::Wrapping(kek.object)).await,
-            KeyToDestroy::Index(id) => node.hsm.destroy_vault_key(VaultKey::Index(id)).await,
+            KeyToDestroy::Kek(kek) if kek.kind == KekKind::Sealing => ctx.hsm.destroy_kek(kek.object).await,
+            KeyToDestroy::Kek(kek) => ctx.hsm.destroy_vault_key(VaultKey::Wrapping(kek.object)).await,
+            KeyToDestroy::Index(id) => ctx.hsm.destroy_vault_key(VaultKey::Index(id)).await,
         };
         destroyed.map_err(|e| reply::from_hsm_error(&e))?;
-        commit(node, vault_batch(VaultWrite::KeyDestroyed(key))).await?;
+        commit(ctx, vault_batch(VaultWrite::KeyDestroyed(key))).await?;
         tracing::info!("a key of a token domain was destroyed");
     }
-    scrub_wal(node).await;
+    scrub_wal(ctx).await;
     Ok(())
 }
 
-async fn purge(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
-    while node.vaults.store.has_rows(domain)? {
-        commit(node, vault_batch(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGED_MAX })).await?;
-        if !node.vaults.store.has_rows(domain)? {
-            scrub_wal(node).await;
+async fn purge(ctx: &Arc<VaultContext>, domain: &TokenDomain) -> Result<(), Refusal> {
+    while ctx.vaults.store.has_rows(domain)? {
+        commit(ctx, vault_batch(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGED_MAX })).await?;
+        if !ctx.vaults.store.has_rows(domain)? {
+            scrub_wal(ctx).await;
         }
     }
     Ok(())
@@ -121,9 +122,9 @@ async fn purge(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, `TAMPERED`.
-pub async fn rewrap(node: &Arc<Node>, loaded: &LoadedDomain) -> Result<(), Refusal> {
+pub async fn rewrap(ctx: &Arc<VaultContext>, loaded: &LoadedDomain) -> Result<(), Refusal> {
     let Some(current) = loaded.current_kek() else { return Ok(()) };
-    let rotation = node.vaults.store.rotation(&loaded.domain, RotationKind::DataKey)?;
+    let rotation = ctx.vaults.store.rotation(&loaded.domain, RotationKind::DataKey)?;
     let shreds = rotation.is_some_and(|rotation| rotation.shred);
     for key in &loaded.data_keys {
         let Some(from) = key.wrapped.as_ref().filter(|from| from.kek_version != current.number) else { continue };
@@ -135,53 +136,53 @@ pub async fn rewrap(node: &Arc<Node>, loaded: &LoadedDomain) -> Result<(), Refus
         let wrapped = match old.kek.kind {
             KekKind::Sealing => {
                 let from_seal = SealParams { kek: old.kek.object, aad: aad.clone() };
-                node.hsm.rewrap(from_seal, from.wrapped.clone(), SealParams { kek: current.kek.object, aad }).await
+                ctx.hsm.rewrap(from_seal, from.wrapped.clone(), SealParams { kek: current.kek.object, aad }).await
             }
             KekKind::Wrapping => {
                 let strict = StrictKey { kek: old.kek.object, wrapped: from.wrapped.clone() };
-                node.hsm.rewrap_strict_key(strict, current.kek.object).await
+                ctx.hsm.rewrap_strict_key(strict, current.kek.object).await
             }
         };
         let wrapped = wrapped.map_err(|e| reply::from_hsm_error(&e))?;
         let to = WrappedKey { kek: from.kek.clone(), kek_version: current.number, wrapped };
         let write = KeyWrite::Rewrap { domain: loaded.domain.clone(), number: key.number, from: from.clone(), to };
-        commit(node, unless_frozen(vault_batch(VaultWrite::Key(write)), &loaded.name()?)).await?;
-        node.vaults.invalidate(&loaded.domain);
+        commit(ctx, unless_frozen(vault_batch(VaultWrite::Key(write)), &loaded.name()?)).await?;
+        ctx.vaults.invalidate(&loaded.domain);
     }
     Ok(())
 }
 
-async fn rotate(node: &Arc<Node>, domain: &TokenDomain, key_kind: RotationKind) -> Result<(), Refusal> {
+async fn rotate(ctx: &Arc<VaultContext>, domain: &TokenDomain, key_kind: RotationKind) -> Result<(), Refusal> {
     for _ in 0..PAGES_MAX {
-        let row = node.vaults.store.rotation(domain, key_kind)?;
+        let row = ctx.vaults.store.rotation(domain, key_kind)?;
         let Some(row) = row else { return Ok(()) };
         let shred = row.shred;
         match Rotation::of(domain.clone(), row) {
             Rotation::Paused(_) => return Ok(()),
             Rotation::Finished(finished) => {
-                let _changing = node.vaults.change_lock().await;
+                let _changing = ctx.vaults.change_lock().await;
                 drop(finished);
-                return if shred { retire_unused(node, domain).await } else { Ok(()) };
+                return if shred { retire_unused(ctx, domain).await } else { Ok(()) };
             }
-            Rotation::Running(running) => rotate_page(node, domain, key_kind, running).await?,
+            Rotation::Running(running) => rotate_page(ctx, domain, key_kind, running).await?,
         }
     }
     // More pages remain, so start the next round immediately.
-    node.vaults.wake.notify_one();
+    ctx.vaults.wake.notify_one();
     Ok(())
 }
 
 /// Moves one page of rows to the new key, and advances the cursor in the same write batch. Finishes the rotation if no
 /// rows are left.
 async fn rotate_page(
-    node: &Arc<Node>,
+    ctx: &Arc<VaultContext>,
     domain: &TokenDomain,
     key_kind: RotationKind,
     running: Running,
 ) -> Result<(), Refusal> {
-    let loaded = node.vaults.load(domain)?;
+    let loaded = ctx.vaults.load(domain)?;
     let name = loaded.name()?;
-    let rows = node.vaults.store.tokens(domain, running.after(), PAGE_TOKENS)?;
+    let rows = ctx.vaults.store.tokens(domain, running.after(), PAGE_TOKENS)?;
     let Some(last) = rows.last().map(|row| row.token.clone()) else {
         let (_finished, write) = running.finish(now());
         let mut writes = vec![Write::Vault(VaultWrite::Cursor(write))];
@@ -190,34 +191,34 @@ async fn rotate_page(
             writes.push(Write::Vault(VaultWrite::Key(switch)));
         }
         let key = if key_kind == RotationKind::IndexKey { "index" } else { "data" };
-        let entry = node.log_entry(changed_event(None, &name, format!("the rotation of the {key} key is finished")));
-        commit(node, unless_frozen(WriteBatch { writes, log_entries: vec![entry] }, &name)).await?;
-        node.vaults.invalidate(domain);
+        let entry = ctx.log_entry(changed_event(None, &name, format!("the rotation of the {key} key is finished")));
+        commit(ctx, unless_frozen(WriteBatch { writes, log_entries: vec![entry] }, &name)).await?;
+        ctx.vaults.invalidate(domain);
         return Ok(());
     };
     let count = u32::try_from(rows.len()).unwrap_or(u32::MAX);
     let write = match key_kind {
-        RotationKind::DataKey => reseal(node, &loaded, rows).await?,
-        RotationKind::IndexKey => refingerprint(node, &loaded, rows).await?,
+        RotationKind::DataKey => reseal(ctx, &loaded, rows).await?,
+        RotationKind::IndexKey => refingerprint(ctx, &loaded, rows).await?,
     };
     let (_running, cursor): (_, CursorWrite) = running.finish_page(last, count, now()).map_err(|_| Reason::Bug)?;
     let writes = [VaultWrite::Key(write), VaultWrite::Cursor(cursor)].into_iter().map(Write::Vault).collect();
-    match commit(node, unless_frozen(WriteBatch { writes, log_entries: Vec::new() }, &name)).await {
+    match commit(ctx, unless_frozen(WriteBatch { writes, log_entries: Vec::new() }, &name)).await {
         // The rotation was paused meanwhile: the page is done again later.
         Err(refusal) if refusal.reason == Reason::RotationState => Ok(()),
         outcome => outcome,
     }
 }
 
-async fn reseal(node: &Arc<Node>, loaded: &LoadedDomain, rows: Vec<TokenRow>) -> Result<KeyWrite, Refusal> {
+async fn reseal(ctx: &Arc<VaultContext>, loaded: &LoadedDomain, rows: Vec<TokenRow>) -> Result<KeyWrite, Refusal> {
     let current = loaded.current_data_key().map(|key| key.number);
     let old = |row: &TokenRow| row.sealed.as_ref().is_some_and(|sealed| Some(sealed.key) != current);
     let rows: Vec<TokenRow> = rows.into_iter().filter(old).collect();
-    let decrypted = decrypt(node, loaded, &rows).await?;
+    let decrypted = decrypt(ctx, loaded, &rows).await?;
     // Rows that cannot be decrypted stay under their old key, which therefore cannot be retired.
     let readable = readable(&rows, &decrypted)?;
     let to_seal: Vec<_> = readable.iter().map(|(row, pan)| (&row.token, *pan)).collect();
-    let seals = encrypt(node, loaded, &to_seal).await?;
+    let seals = encrypt(ctx, loaded, &to_seal).await?;
     let resealed = readable.iter().zip(seals).filter_map(|((row, _), sealed)| {
         let before = row.sealed.as_ref()?;
         Some(ResealedCard { token: row.token.clone(), from: before.key, old_iv: before.iv, sealed: sealed? })
@@ -242,13 +243,17 @@ fn readable<'a>(rows: &'a [TokenRow], decrypted: &'a [DecryptedRow]) -> Result<V
     Ok(readable)
 }
 
-async fn refingerprint(node: &Arc<Node>, loaded: &LoadedDomain, rows: Vec<TokenRow>) -> Result<KeyWrite, Refusal> {
+async fn refingerprint(
+    ctx: &Arc<VaultContext>,
+    loaded: &LoadedDomain,
+    rows: Vec<TokenRow>,
+) -> Result<KeyWrite, Refusal> {
     let filling = loaded.index_keys.iter().find(|key| key.state == VersionState::Backfilling);
     let filling = filling.ok_or(Reason::Contention)?;
-    let decrypted = decrypt(node, loaded, &rows).await?;
+    let decrypted = decrypt(ctx, loaded, &rows).await?;
     let readable = readable(&rows, &decrypted)?;
     let pans: Vec<_> = readable.iter().map(|(_, pan)| *pan).collect();
-    let prints = fingerprints(node, loaded, filling, &pans).await?;
+    let prints = fingerprints(ctx, loaded, filling, &pans).await?;
     let rows = readable.iter().zip(prints).map(|((row, _), print)| (row.token.clone(), print)).collect();
     Ok(KeyWrite::PutFingerprints { domain: loaded.domain.clone(), rows })
 }
@@ -258,40 +263,40 @@ async fn refingerprint(node: &Arc<Node>, loaded: &LoadedDomain, rows: Vec<TokenR
 ///
 /// # Errors
 /// `HSM`, `STORAGE`.
-pub async fn retire_unused(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
+pub async fn retire_unused(ctx: &Arc<VaultContext>, domain: &TokenDomain) -> Result<(), Refusal> {
     // This runs in every round, even long after the rotation, so keep the cached data keys until a version is retired.
-    node.vaults.invalidate_record(domain);
-    let loaded = node.vaults.load(domain)?;
+    ctx.vaults.invalidate_record(domain);
+    let loaded = ctx.vaults.load(domain)?;
     let name = loaded.name()?;
     let previous = |state| state == VersionState::Previous;
     let mut retired = false;
     for key in loaded.data_keys.iter().filter(|key| previous(key.state)) {
         retired |= retire(
-            node,
+            ctx,
             &loaded,
             KeyWrite::RetireDataKey { domain: domain.clone(), number: DataKeyNumber(key.number.0), at: now() },
         )
         .await?;
     }
     for key in loaded.index_keys.iter().filter(|key| previous(key.state)) {
-        retired |= retire_index(node, &loaded, key.number).await?;
+        retired |= retire_index(ctx, &loaded, key.number).await?;
     }
     for kek in loaded.keks.iter().filter(|kek| previous(kek.state)) {
         let write = KeyWrite::RetireKek { domain: domain.clone(), number: kek.number, at: now() };
-        retired |= retire(node, &loaded, write).await?;
+        retired |= retire(ctx, &loaded, write).await?;
     }
     if retired {
         tracing::info!(domain = %name, "destroying the key versions that a rotation has replaced");
-        node.vaults.invalidate(domain);
-        destroy_marked_keys(node).await?;
+        ctx.vaults.invalidate(domain);
+        destroy_marked_keys(ctx).await?;
     }
     Ok(())
 }
 
 /// Retires a version of a key, unless something still depends on it. Returns whether it did.
-async fn retire(node: &Arc<Node>, loaded: &LoadedDomain, write: KeyWrite) -> Result<bool, Refusal> {
+async fn retire(ctx: &Arc<VaultContext>, loaded: &LoadedDomain, write: KeyWrite) -> Result<bool, Refusal> {
     let name = loaded.name()?;
-    match commit(node, unless_frozen(vault_batch(VaultWrite::Key(write)), &name)).await {
+    match commit(ctx, unless_frozen(vault_batch(VaultWrite::Key(write)), &name)).await {
         Ok(()) => Ok(true),
         Err(refusal) if matches!(refusal.reason, Reason::VersionNeeded | Reason::VersionState) => Ok(false),
         Err(refusal) => Err(refusal),
@@ -299,14 +304,18 @@ async fn retire(node: &Arc<Node>, loaded: &LoadedDomain, write: KeyWrite) -> Res
 }
 
 /// Removes the fingerprints under an index key, and retires it once it has none. Returns whether it did.
-pub async fn retire_index(node: &Arc<Node>, loaded: &LoadedDomain, number: IndexKeyNumber) -> Result<bool, Refusal> {
+pub async fn retire_index(
+    ctx: &Arc<VaultContext>,
+    loaded: &LoadedDomain,
+    number: IndexKeyNumber,
+) -> Result<bool, Refusal> {
     loop {
         let (domain, at) = (loaded.domain.clone(), now());
         let write = KeyWrite::RetireIndexKey { domain, number, fingerprints_max: PURGED_MAX, at };
-        if !retire(node, loaded, write).await? {
+        if !retire(ctx, loaded, write).await? {
             return Ok(false);
         }
-        let keys = node.vaults.store.index_keys(&loaded.domain)?;
+        let keys = ctx.vaults.store.index_keys(&loaded.domain)?;
         if keys.iter().any(|key| key.number == number && key.state == VersionState::Destroyed) {
             return Ok(true);
         }
@@ -318,7 +327,7 @@ fn vault_batch(write: VaultWrite) -> WriteBatch {
 }
 
 /// Returns the progress of a domain's rotations.
-pub fn rotations(node: &Node, domain: &TokenDomain) -> Result<Vec<RotationRow>, Refusal> {
-    let of = |key_kind| node.vaults.store.rotation(domain, key_kind).map_err(Refusal::from);
+pub fn rotations(ctx: &VaultContext, domain: &TokenDomain) -> Result<Vec<RotationRow>, Refusal> {
+    let of = |key_kind| ctx.vaults.store.rotation(domain, key_kind).map_err(Refusal::from);
     Ok([of(RotationKind::DataKey)?, of(RotationKind::IndexKey)?].into_iter().flatten().collect())
 }

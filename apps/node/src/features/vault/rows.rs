@@ -2,9 +2,10 @@
 //! ones. Fingerprints are always computed in the HSM, with index keys.
 
 use super::index_id;
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, fresh_rng};
-use crate::wire::reply;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::net::wire::reply;
+use crate::randomness::fresh_rng;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rand::Rng as _;
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use zeroize::Zeroizing;
 /// # Errors
 /// `HSM`.
 pub async fn fingerprints(
-    node: &Node,
+    ctx: &VaultContext,
     loaded: &LoadedDomain,
     key: &IndexKeyRow,
     pans: &[&Pan],
@@ -30,7 +31,7 @@ pub async fn fingerprints(
     let mut all = Vec::with_capacity(pans.len());
     for chunk in pans.chunks(ROWS_MAX) {
         let inputs = chunk.iter().map(|pan| index_input(&loaded.domain, pan)).collect();
-        all.extend(node.hsm.fingerprints(index_id(key), inputs).await.map_err(|e| reply::from_hsm_error(&e))?);
+        all.extend(ctx.hsm.fingerprints(index_id(key), inputs).await.map_err(|e| reply::from_hsm_error(&e))?);
     }
     if all.len() == pans.len() { Ok(all) } else { Err(Reason::Hsm.into()) }
 }
@@ -41,7 +42,7 @@ pub async fn fingerprints(
 /// # Errors
 /// `HSM`, `TAMPERED`.
 pub async fn encrypt(
-    node: &Node,
+    ctx: &VaultContext,
     loaded: &LoadedDomain,
     rows: &[(&CardToken, &Pan)],
 ) -> Result<Vec<Option<SealedCard>>, Refusal> {
@@ -59,10 +60,10 @@ pub async fn encrypt(
                     plaintext: SecretBytes::new(pan.expose().to_vec()),
                 };
                 let rows = chunk.iter().map(plain).collect();
-                node.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+                ctx.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
             }
             Mode::Hybrid => {
-                let cipher = cipher(node, loaded, key.number, wrapped, chunk.len()).await?;
+                let cipher = cipher(ctx, loaded, key.number, wrapped, chunk.len()).await?;
                 chunk.iter().map(|(token, pan)| sealed(&cipher, &aad(token), pan)).collect::<Result<_, _>>()?
             }
         };
@@ -94,7 +95,11 @@ pub enum DecryptedRow {
 ///
 /// # Errors
 /// `HSM`.
-pub async fn decrypt(node: &Node, loaded: &LoadedDomain, rows: &[TokenRow]) -> Result<Vec<DecryptedRow>, Refusal> {
+pub async fn decrypt(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    rows: &[TokenRow],
+) -> Result<Vec<DecryptedRow>, Refusal> {
     let mut all: Vec<DecryptedRow> = rows.iter().map(|_| DecryptedRow::NoCard).collect();
     let mut by_key: BTreeMap<DataKeyNumber, Vec<(usize, &TokenRow, &SealedCard)>> = BTreeMap::new();
     for (at, row) in rows.iter().enumerate() {
@@ -104,7 +109,7 @@ pub async fn decrypt(node: &Node, loaded: &LoadedDomain, rows: &[TokenRow]) -> R
     }
     for (number, group) in by_key {
         for chunk in group.chunks(ROWS_MAX) {
-            let decrypted = decrypt_group(node, loaded, number, chunk).await?;
+            let decrypted = decrypt_group(ctx, loaded, number, chunk).await?;
             for ((at, ..), decrypted) in chunk.iter().zip(decrypted) {
                 if let Some(slot) = all.get_mut(*at) {
                     *slot = decrypted;
@@ -116,7 +121,7 @@ pub async fn decrypt(node: &Node, loaded: &LoadedDomain, rows: &[TokenRow]) -> R
 }
 
 async fn decrypt_group(
-    node: &Node,
+    ctx: &VaultContext,
     loaded: &LoadedDomain,
     number: DataKeyNumber,
     rows: &[(usize, &TokenRow, &SealedCard)],
@@ -133,10 +138,10 @@ async fn decrypt_group(
                 seal: RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
             };
             let rows = rows.iter().map(sealed).collect();
-            node.hsm.unseal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+            ctx.hsm.unseal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
         }
         Mode::Hybrid => {
-            let cipher = cipher(node, loaded, number, wrapped, rows.len()).await?;
+            let cipher = cipher(ctx, loaded, number, wrapped, rows.len()).await?;
             rows.iter().map(|(_, row, sealed)| decrypted(&cipher, &aad(&row.token), sealed)).collect()
         }
     };
@@ -153,13 +158,13 @@ fn strict(loaded: &LoadedDomain, wrapped: &WrappedKey) -> Result<StrictKey, Refu
 }
 
 async fn cipher(
-    node: &Node,
+    ctx: &VaultContext,
     loaded: &LoadedDomain,
     number: DataKeyNumber,
     wrapped: &WrappedKey,
     uses: usize,
 ) -> Result<LessSafeKey, Refusal> {
-    let key = node.vaults.keys.get(&*node.hsm, loaded, number, wrapped, uses as u64).await?;
+    let key = ctx.vaults.keys.get(&*ctx.hsm, loaded, number, wrapped, uses as u64).await?;
     // Its key schedule is made for this one use, and wiped when it is dropped.
     let key = UnboundKey::new(&AES_256_GCM, key.expose()).map_err(|_| Reason::Bug)?;
     Ok(LessSafeKey::new(key))
@@ -193,7 +198,6 @@ pub(super) fn decrypted(cipher: &LessSafeKey, aad: &[u8], sealed: &SealedCard) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aws_lc_rs::aead::{AES_256_GCM, UnboundKey};
 
     #[test]
     fn encryption_does_not_reallocate_the_card_number() {

@@ -1,8 +1,9 @@
 //! This node's vault of card numbers: its token domains as they are on the disk, a cache of their data keys, and the
 //! guard against clients that enumerate card numbers.
 
-use crate::node::data_keys::DataKeys;
-use crate::node::{fresh_rng, now};
+use crate::clock::now;
+use crate::features::vault::data_keys::DataKeys;
+use crate::randomness::fresh_rng;
 use parking_lot::{Mutex, RwLock};
 use rand::Rng as _;
 use std::collections::HashMap;

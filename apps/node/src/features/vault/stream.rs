@@ -1,15 +1,14 @@
 //! Streaming tokenization and reveal. One signed intent opens the stream, and each message is then one write batch. An
 //! outcome is returned only once it is durable.
 
-use crate::disk::{CommitError, write};
-use crate::hsm_backup;
-use crate::node::inflight::Guard;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::call::{CardCall, decide, usable_row};
+use crate::features::vault::issue::{Issuance, IssueOutcome, card};
+use crate::features::vault::{self, DecryptedRow, VaultContext};
+use crate::pipeline::state::inflight::Guard;
 use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
-use crate::vault;
-use crate::vault::DecryptedRow;
-use crate::vault::call::{CardCall, decide, usable_row};
-use crate::vault::issue::{Issuance, IssueOutcome, card};
+use crate::state::disk::{CommitError, write};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::digest_of;
@@ -46,14 +45,15 @@ pub struct Prepared {
     line: u64,
 }
 
-fn admit(node: &Node, decrypted: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenStream> {
-    let (permit, loaded) = decide(node, decrypted, previous)?;
+fn admit(ctx: &VaultContext, decrypted: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenStream> {
+    let (permit, loaded) = decide(ctx, decrypted, previous)?;
     Ok((permit, OpenStream(loaded.domain.clone())))
 }
 
 struct OpenStream(TokenDomain);
 
 impl Work for OpenStream {
+    type Context = VaultContext;
     type Operation = TokenCall;
     type Response = CardStream;
 
@@ -61,13 +61,13 @@ impl Work for OpenStream {
     const TIME_MAX: Duration = pipeline::UNLIMITED;
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+    fn repeat(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(None)
     }
 
     async fn work(
         self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         started: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
@@ -78,7 +78,7 @@ impl Work for OpenStream {
         running.record(started.open_stream_batch(now())).await?;
         running.announce_if_approved(STREAM_OPENED);
         let imported = match &started.operation().call {
-            Call::TokenizeMany { import: Some(import), .. } => node.vaults.store.import(&self.0, &import.id)?,
+            Call::TokenizeMany { import: Some(import), .. } => ctx.vaults.store.import(&self.0, &import.id)?,
             _ => None,
         };
         let (rejected, lines_done) = imported.map_or((0, 0), |row| (row.rejected, row.lines));
@@ -95,8 +95,8 @@ impl CardStream {
     ///
     /// # Errors
     /// A [`Refusal`].
-    pub async fn open(call: pipeline::Call, action: Action) -> Result<Self, Refusal> {
-        pipeline::run(call.verify(action).await?, admit).await
+    pub async fn open(ctx: &Arc<VaultContext>, call: pipeline::Call, action: Action) -> Result<Self, Refusal> {
+        pipeline::run(ctx, call.verify(action).await?, admit).await
     }
 
     /// The rule that permitted it.
@@ -137,19 +137,19 @@ impl CardStream {
     /// `HSM`, `TAMPERED`, `STORAGE`.
     pub fn prepare(
         &self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         first: u64,
         cards: Vec<v1::CardRow>,
     ) -> impl Future<Output = Result<Prepared, Refusal>> + Send + use<> {
-        let (node, client) = (node.clone(), self.started.intent().client.clone());
-        let loaded = node.vaults.load(&self.domain);
+        let (ctx, client) = (ctx.clone(), self.started.intent().client.clone());
+        let loaded = ctx.vaults.load(&self.domain);
         async move {
             let line = cards.iter().map(|row| row.line).max().unwrap_or(0);
             let read = cards.into_iter().map(|row| {
                 let number = SecretBytes::new(row.card);
                 card(number.expose(), &row.subject)
             });
-            let issue = Issuance::prepare(&node, &client, loaded?, read.collect()).await?;
+            let issue = Issuance::prepare(&ctx, &client, loaded?, read.collect()).await?;
             Ok(Prepared { first, issue, line })
         }
     }
@@ -158,11 +158,15 @@ impl CardStream {
     ///
     /// # Errors
     /// An error that applies to all cards of the message.
-    pub async fn store(&mut self, node: &Arc<Node>, prepared: Prepared) -> Result<Vec<v1::TokenizedRow>, Refusal> {
+    pub async fn store(
+        &mut self,
+        ctx: &Arc<VaultContext>,
+        prepared: Prepared,
+    ) -> Result<Vec<v1::TokenizedRow>, Refusal> {
         let Prepared { first, issue, line } = prepared;
         let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
         let issued = issue
-            .commit(node, |mut writes, issued| {
+            .commit(ctx, |mut writes, issued| {
                 let tokens = issued.iter().filter_map(|issued| match issued {
                     IssueOutcome::Token { token, .. } => Some(token),
                     IssueOutcome::Refused(_) => None,
@@ -182,7 +186,7 @@ impl CardStream {
                     }))));
                 }
                 let outcome = TokenOutcome { tokens: Vec::new(), rows, refused, created: Some(tokens_digest) };
-                self.started.batch(writes, outcome, None, &node.boot, now())
+                self.started.batch(writes, outcome, None, &ctx.boot, now())
             })
             .await?;
         let rows: Vec<_> = (first..).zip(issued).map(|(index, issued)| tokenized(index, issued)).collect();
@@ -196,23 +200,23 @@ impl CardStream {
     /// An error that applies to all card tokens of the message.
     pub async fn reveal(
         &mut self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         first: u64,
         tokens: Vec<String>,
     ) -> Result<Vec<v1::RevealedRow>, Refusal> {
         let form = self.started.operation().call.form().ok_or(Reason::Bug)?;
-        let loaded = node.vaults.load(&self.domain)?;
+        let loaded = ctx.vaults.load(&self.domain)?;
         let read = |text: &String| {
             let token = CardToken::parse(text).map_err(|_| Refusal::from(Reason::TokenNotFound))?;
-            usable_row(node, &loaded, &token, false)
+            usable_row(ctx, &loaded, &token, false)
         };
         let mut outcomes: Vec<Result<TokenRow, Refusal>> = tokens.iter().map(read).collect();
         let rows: Vec<TokenRow> = outcomes.iter().filter_map(|row| row.as_ref().ok().cloned()).collect();
         let is_counted = rows.iter().any(|row| row.uses_left.is_some());
         if is_counted {
-            hsm_backup::check_backup_dir(node)?;
+            hsm_backup::check_backup_dir(&ctx.hsm_backup)?;
         }
-        let mut decrypted = vault::decrypt(node, &loaded, &rows).await?.into_iter();
+        let mut decrypted = vault::decrypt(ctx, &loaded, &rows).await?.into_iter();
         let mut results: Vec<Result<(CardToken, DecryptedRow), Refusal>> = Vec::with_capacity(outcomes.len());
         for outcome in outcomes.drain(..) {
             results.push(outcome.and_then(|row| match decrypted.next() {
@@ -225,10 +229,10 @@ impl CardStream {
                 }
             }));
         }
-        let logged = self.log_reveals(node, &results).await?;
+        let logged = self.log_reveals(ctx, &results).await?;
         if is_counted {
             // A restore must not undo the counted uses.
-            hsm_backup::wait_until_saved(node, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&ctx.hsm_backup, &self.started.intent().key).await?;
         }
         let rows = (first..).zip(results.into_iter().zip(logged));
         Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
@@ -238,25 +242,25 @@ impl CardStream {
     /// been used up, falls back to a batch per card token and a final batch for the refused rows.
     async fn log_reveals(
         &self,
-        node: &Arc<Node>,
+        ctx: &Arc<VaultContext>,
         results: &[Result<(CardToken, DecryptedRow), Refusal>],
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let tokens: Vec<&CardToken> =
             results.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
         let refused = results.len() - tokens.len();
-        match self.record_uses(node, &tokens, refused).await {
+        match self.record_uses(ctx, &tokens, refused).await {
             Ok(()) => Ok(results.iter().map(|_| Ok(())).collect()),
             Err(CommitError::Store(StoreError::Vault(VaultConflict::Token(_)))) => {
                 let mut all = Vec::with_capacity(results.len());
                 for row in results {
                     all.push(match row {
-                        Ok((token, _)) => self.record_uses(node, &[token], 0).await.map_err(Refusal::from),
+                        Ok((token, _)) => self.record_uses(ctx, &[token], 0).await.map_err(Refusal::from),
                         Err(_) => Ok(()),
                     });
                 }
                 let refused = results.iter().zip(&all).filter(|(row, logged)| row.is_err() || logged.is_err()).count();
                 if refused > 0 {
-                    self.record_uses(node, &[], refused).await?;
+                    self.record_uses(ctx, &[], refused).await?;
                 }
                 Ok(all)
             }
@@ -264,7 +268,12 @@ impl CardStream {
         }
     }
 
-    async fn record_uses(&self, node: &Arc<Node>, tokens: &[&CardToken], refused: usize) -> Result<(), CommitError> {
+    async fn record_uses(
+        &self,
+        ctx: &Arc<VaultContext>,
+        tokens: &[&CardToken],
+        refused: usize,
+    ) -> Result<(), CommitError> {
         let domain = &self.domain;
         let uses = tokens
             .iter()
@@ -276,7 +285,7 @@ impl CardStream {
             refused,
             created: None,
         };
-        write(node, self.started.batch(uses.collect(), outcome, None, &node.boot, now())).await
+        write(ctx, self.started.batch(uses.collect(), outcome, None, &ctx.boot, now())).await
     }
 }
 

@@ -3,12 +3,13 @@
 //! promise is enough. Cancelling a key's retirement or destruction needs enough promises that no majority remains, even
 //! if faulty nodes break theirs.
 
-use crate::disk::{CommitError, write};
-use crate::node::approvals::RequestName;
-use crate::node::{Node, now};
-use crate::request;
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::request;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::RequestName;
+use crate::state::disk::{CommitError, write};
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -39,23 +40,23 @@ enum CancelResponse {
 /// # Errors
 /// `ALREADY_SIGNED`; `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that says why the cancellation is
 /// invalid.
-pub async fn cancel(node: &Arc<Node>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
-    let cancellation = verify(node, &envelope)?;
+pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
+    let cancellation = verify(ctx, &envelope)?;
     if cancellation.client != *caller {
         return Err(Reason::Acl.into());
     }
     tracing::Span::current().record("request", cancellation.request_id.to_string());
     // This rejects another tenant's key, so it must run before anything is stored.
-    let (deciders, needed) = deciders(node, &cancellation).await?;
-    let own = store_cancellation(node, &envelope, &cancellation).await?;
+    let (deciders, needed) = deciders(ctx, &cancellation).await?;
+    let own = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let (mut promised, mut released) = (0, 0);
     let mut done = false;
-    for (peer, response) in collect_responses(node, &envelope, &cancellation, own).await {
+    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own).await {
         match response {
             CancelResponse::Completed(result) => {
                 done = true;
-                store_peer_result(node, &name, peer, result).await;
+                store_peer_result(ctx, &name, peer, result).await;
             }
             CancelResponse::Promised if deciders.contains(&peer) => promised += 1,
             CancelResponse::Released if deciders.contains(&peer) => released += 1,
@@ -96,10 +97,13 @@ fn outcome(done: bool, counts: ResponseCounts) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// A [`Refusal`] when the cancellation is not valid.
-pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1::AnnounceApprovalResponse, Refusal> {
-    let cancellation = verify(node, envelope)?;
+pub async fn on_cancellation(
+    ctx: &Arc<Pipeline>,
+    envelope: &Envelope,
+) -> Result<v1::AnnounceApprovalResponse, Refusal> {
+    let cancellation = verify(ctx, envelope)?;
     tracing::Span::current().record("request", cancellation.request_id.to_string());
-    Ok(match store_cancellation(node, envelope, &cancellation).await? {
+    Ok(match store_cancellation(ctx, envelope, &cancellation).await? {
         CancelResponse::Promised => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
         CancelResponse::Released => v1::AnnounceApprovalResponse::default(),
         CancelResponse::Completed(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
@@ -110,8 +114,8 @@ pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
-    let stored = node.store.cancellation(&name.0, &name.1)?;
+pub fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
+    let stored = ctx.store.cancellation(&name.0, &name.1)?;
     let Some(row) = stored else { return Ok(None) };
     let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(Some(announcement_of(&envelope)))
@@ -121,8 +125,8 @@ pub fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::Announ
 ///
 /// # Errors
 /// `CANCELLED`; `STORAGE`, `TAMPERED`.
-pub fn check_not_cancelled(node: &Node, tenant: &Tenant, request: RequestId) -> Result<(), Refusal> {
-    match node.store.cancellation(tenant, &request)? {
+pub fn check_not_cancelled(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<(), Refusal> {
+    match ctx.store.cancellation(tenant, &request)? {
         Some(_) => Err(Reason::Cancelled.into()),
         None => Ok(()),
     }
@@ -133,8 +137,8 @@ fn announcement_of(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
 }
 
 /// Verifies a cancellation. It must be signed by a client in the roster, for the client's own tenant and this cluster.
-fn verify(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
-    let bundle = node.bundle();
+fn verify(ctx: &Pipeline, envelope: &Envelope) -> Result<Cancellation, Refusal> {
+    let bundle = ctx.bundle();
     let roster = bundle.roster();
     let malformed = |bad| match bad {
         BadCancellation::NotCanonical => Refusal::new(Reason::Malformed).with("field", "cancellation"),
@@ -157,37 +161,37 @@ fn verify(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
 /// Stores a cancellation unless the request is completed, and returns this node's answer. The promise is permanent: the
 /// store accepts no vote or release after the cancellation.
 async fn store_cancellation(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     envelope: &Envelope,
     cancellation: &Cancellation,
 ) -> Result<CancelResponse, Refusal> {
     let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
-    let _learning = node.approvals.write_lock().await;
-    let row = node.store.request(tenant, &request)?;
+    let _lock = ctx.approvals.write_lock().await;
+    let row = ctx.store.request(tenant, &request)?;
     if row.as_ref().is_some_and(|row| row.reserved_id.client != cancellation.client) {
         return Err(Reason::Acl.into());
     }
-    if node.store.cancellation(tenant, &request)?.is_none() {
-        let write_batch = write_batch(node, envelope, cancellation);
-        match write(node, write_batch).await {
-            Ok(()) => node.approvals.mark_changed(&(tenant.clone(), request)),
+    if ctx.store.cancellation(tenant, &request)?.is_none() {
+        let write_batch = write_batch(ctx, envelope, cancellation);
+        match write(ctx, write_batch).await {
+            Ok(()) => ctx.approvals.mark_changed(&(tenant.clone(), request)),
             Err(CommitError::Store(StoreError::Conflict(Conflict::Completed))) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    let row = node.store.request(tenant, &request)?;
+    let row = ctx.store.request(tenant, &request)?;
     if let Some(RequestState::Completed(result)) = row.map(|row| row.state) {
         return Ok(CancelResponse::Completed(result));
     }
-    let attempts = node.store.attempts(tenant, &request)?;
+    let attempts = ctx.store.attempts(tenant, &request)?;
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
     // The machine that previously ran this node may have released its part of the result.
     let released_before_sync =
-        node.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
+        ctx.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
     Ok(if released || released_before_sync { CancelResponse::Released } else { CancelResponse::Promised })
 }
 
-fn write_batch(node: &Node, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {
+fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {
     let (tenant, request, at) = (cancellation.tenant.clone(), cancellation.request_id, now());
     let reservation = ReserveId {
         tenant: tenant.clone(),
@@ -201,15 +205,15 @@ fn write_batch(node: &Node, envelope: &Envelope, cancellation: &Cancellation) ->
     let row = CancellationRow { tenant, request, envelope: envelope.encode_to_vec(), at };
     WriteBatch {
         writes: vec![Write::ReserveId(reservation), Write::Approval(ApprovalWrite::Cancel(row))],
-        log_entries: vec![node.log_entry(EventBody::Cancelled { cancellation: envelope.clone() })],
+        log_entries: vec![ctx.log_entry(EventBody::Cancelled { cancellation: envelope.clone() })],
     }
 }
 
 /// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
 /// result.
-async fn deciders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    let holders = key_holders(node, cancellation).await?;
-    let bundle = node.bundle();
+async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    let holders = key_holders(ctx, cancellation).await?;
+    let bundle = ctx.bundle();
     let votes = match KeyRetirement::of(cancellation.action) {
         Some(_) => RetirementCertificate::votes_needed(bundle.roster()),
         None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::of(bundle.roster()).votes(),
@@ -223,18 +227,18 @@ async fn deciders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(Vec<
 }
 
 /// As `deciders`, for a request that uses a key.
-async fn key_holders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    if let Some(held) = node.hsm_keys.get(&cancellation.key) {
+async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    if let Some(held) = ctx.hsm_keys.get(&cancellation.key) {
         let own = held.record.tenant == cancellation.tenant;
         return if own { Ok((vec![held.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };
     }
-    for peer in node.peers.by_reachability() {
-        if let Some((record, _)) = request::get_or_fetch_key(node, &peer, &cancellation.key).await {
+    for peer in ctx.peers.by_reachability() {
+        if let Some((record, _)) = request::get_or_fetch_key(ctx, &peer, &cancellation.key).await {
             if record.tenant != cancellation.tenant {
                 break;
             }
             // The promising nodes must intersect every signer set, including those of the holders before a reshare.
-            let former = node.epochs.former_holders(&cancellation.key, cancellation.request_id, &*node.store)?;
+            let former = ctx.past_epochs.former_holders(&cancellation.key, cancellation.request_id, &*ctx.store)?;
             let holders: BTreeSet<_> =
                 former.iter().chain([&*record]).flat_map(|one| one.participants.clone()).collect();
             let t = former.iter().map(|one| one.threshold.t()).fold(record.threshold.t(), u8::min);
@@ -247,15 +251,15 @@ async fn key_holders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(V
 
 /// The answers of this node and of all reachable ones.
 async fn collect_responses(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     envelope: &Envelope,
     cancellation: &Cancellation,
     own: CancelResponse,
 ) -> Vec<(NodeName, CancelResponse)> {
-    let calls = node.peers.by_reachability().into_iter().map(|peer| {
-        let (node, request) = (node.clone(), announcement_of(envelope));
+    let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
+        let (ctx, request) = (ctx.clone(), announcement_of(envelope));
         async move {
-            let call = node.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
+            let call = ctx.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
             let response = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
             let response = response.inspect_err(|refusal| {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
@@ -269,17 +273,17 @@ async fn collect_responses(
         }
     });
     let mut all: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
-    all.push((node.name().clone(), own));
+    all.push((ctx.name().clone(), own));
     tracing::debug!(request = %cancellation.request_id, answers = all.len(), "collected responses to a cancellation");
     all
 }
 
 /// Verifies and stores a peer's result for a request that is pending here.
-async fn store_peer_result(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
-    let Ok(Some(row)) = node.store.pending_approval(&name.0, &name.1) else { return };
+async fn store_peer_result(ctx: &Arc<Pipeline>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
+    let Ok(Some(row)) = ctx.store.pending_approval(&name.0, &name.1) else { return };
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
     let done = v1::CompleteRequest { intent: Some(wire::envelope_out(&intent)), result, leaf: None };
-    if let Err(refusal) = request::store_result(node, peer, done).await {
+    if let Err(refusal) = request::store_result(ctx, peer, done).await {
         tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result was not accepted");
     }
 }

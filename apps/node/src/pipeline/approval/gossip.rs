@@ -2,12 +2,13 @@
 //! node, until all have stored it durably.
 
 use super::{DecodedRequest, accept_approval, decode, pending_row, store_pending, stored_approvals};
-use crate::approval::cancel;
-use crate::node::approvals::RequestName;
-use crate::node::{Node, now};
-use crate::request;
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::approval::cancel;
+use crate::pipeline::request;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::RequestName;
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ use tally_signer::lead::Audience;
 const DECISIONS_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
 
 /// Announces a request to every peer, with any other requests whose latest state the peer lacks.
-pub async fn announce_to_all(node: &Arc<Node>, name: &RequestName) {
-    let sends = node.peers.by_reachability().into_iter().map(|peer| {
-        let node = node.clone();
-        tokio::spawn(async move { announce_to(&node, &peer).await })
+pub async fn announce_to_all(ctx: &Arc<Pipeline>, name: &RequestName) {
+    let sends = ctx.peers.by_reachability().into_iter().map(|peer| {
+        let ctx = ctx.clone();
+        tokio::spawn(async move { announce_to(&ctx, &peer).await })
     });
     // Unfinished tasks continue in the background.
     if tokio::time::timeout(timings().approval_gossip, join_all(sends)).await.is_err() {
@@ -37,74 +38,74 @@ pub async fn announce_to_all(node: &Arc<Node>, name: &RequestName) {
 }
 
 /// Sends a result to other nodes in the background. Each verifies it independently.
-pub fn broadcast_result(node: &Arc<Node>, to: Audience, opened: &VerifiedIntent, bytes: &[u8]) {
-    send_to_each(node, peers_in(node, to), &result_out(node, opened, bytes));
+pub fn broadcast_result(ctx: &Arc<Pipeline>, to: Audience, opened: &VerifiedIntent, bytes: &[u8]) {
+    send_to_each(ctx, peers_in(ctx, to), &result_out(ctx, opened, bytes));
 }
 
 /// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
-pub async fn deliver_result(node: &Arc<Node>, member: &NodeName, opened: &VerifiedIntent, bytes: &[u8]) {
-    let (node, member, request) = (node.clone(), member.clone(), result_out(node, opened, bytes));
+pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, opened: &VerifiedIntent, bytes: &[u8]) {
+    let (ctx, member, request) = (ctx.clone(), member.clone(), result_out(ctx, opened, bytes));
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
     let task = tokio::spawn(async move {
         let message = request.clone();
         let is_delivered =
-            node.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
-        let mut others = peers_in(&node, Audience::Signers);
+            ctx.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
+        let mut others = peers_in(&ctx, Audience::Signers);
         others.retain(|peer| !is_delivered || *peer != member);
-        send_to_each(&node, others, &request);
+        send_to_each(&ctx, others, &request);
     });
     // The result is already durable on this node, so the client gets it even if the task fails.
     drop(task.await);
 }
 
-fn peers_in(node: &Node, audience: Audience) -> Vec<NodeName> {
-    let (mut peers, bundle) = (node.peers.by_reachability(), node.bundle());
+fn peers_in(ctx: &Pipeline, audience: Audience) -> Vec<NodeName> {
+    let (mut peers, bundle) = (ctx.peers.by_reachability(), ctx.bundle());
     peers.retain(|peer| audience == Audience::All || bundle.roster().signers().any(|signer| signer.name == *peer));
     peers
 }
 
-fn result_out(node: &Node, opened: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
+fn result_out(ctx: &Pipeline, opened: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
     let intent = Some(wire::envelope_out(opened.envelope()));
-    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: node.last_log_entry() }
+    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: ctx.last_log_entry() }
 }
 
-fn send_to_each(node: &Arc<Node>, peers: Vec<NodeName>, request: &v1::CompleteRequest) {
+fn send_to_each(ctx: &Arc<Pipeline>, peers: Vec<NodeName>, request: &v1::CompleteRequest) {
     for peer in peers {
-        let Some(permit) = node.peers.announcement_permit(&peer) else { continue };
-        let (node, request) = (node.clone(), request.clone());
+        let Some(permit) = ctx.peers.announcement_permit(&peer) else { continue };
+        let (ctx, request) = (ctx.clone(), request.clone());
         tokio::spawn(async move {
-            let _ = node.peers.call(&peer, |mut p| async move { p.complete(request).await }).await;
+            let _ = ctx.peers.call(&peer, |mut p| async move { p.complete(request).await }).await;
             drop(permit);
         });
     }
 }
 
 /// Sends each reachable peer the requests whose latest state it lacks.
-pub fn gossip_pending(node: &Arc<Node>) {
-    for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
-        let node = node.clone();
-        tokio::spawn(async move { announce_to(&node, &peer).await });
+pub fn gossip_pending(ctx: &Arc<Pipeline>) {
+    for peer in ctx.peers.by_reachability().into_iter().filter(|peer| ctx.peers.status(peer).reachable) {
+        let ctx = ctx.clone();
+        tokio::spawn(async move { announce_to(&ctx, &peer).await });
     }
 }
 
 /// Sends one peer the requests whose latest state it lacks. Stops if the peer is unreachable.
-async fn announce_to(node: &Arc<Node>, peer: &NodeName) {
-    for (name, version) in node.approvals.unannounced_to(peer) {
-        let Ok(Some(request)) = announcement(node, &name) else { continue };
-        let intent = request.intent.clone().or_else(|| intent_of(node, &name));
-        match node.peers.call_with_probe(peer, |mut p| async move { p.announce_approval(request).await }).await {
-            Ok(response) if response.result.is_empty() => node.approvals.record_ack(&name, peer, version),
+async fn announce_to(ctx: &Arc<Pipeline>, peer: &NodeName) {
+    for (name, version) in ctx.approvals.unannounced_to(peer) {
+        let Ok(Some(request)) = announcement(ctx, &name) else { continue };
+        let intent = request.intent.clone().or_else(|| intent_of(ctx, &name));
+        match ctx.peers.call_with_probe(peer, |mut p| async move { p.announce_approval(request).await }).await {
+            Ok(response) if response.result.is_empty() => ctx.approvals.record_ack(&name, peer, version),
             Ok(v1::AnnounceApprovalResponse { result, .. }) => {
                 let done = v1::CompleteRequest { intent, result, leaf: None };
-                if let Err(refusal) = request::store_result(node, peer.clone(), done).await
-                    && node.approvals.record_refusal(&name, peer, refusal.reason.as_str())
+                if let Err(refusal) = request::store_result(ctx, peer.clone(), done).await
+                    && ctx.approvals.record_refusal(&name, peer, refusal.reason.as_str())
                 {
                     tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result was not accepted");
                 }
             }
             Err(refusal) if refusal.reason == Reason::Signers || refusal.reason == Reason::Deadline => return,
-            Err(refusal) if node.approvals.record_refusal(&name, peer, refusal.reason.as_str()) => {
+            Err(refusal) if ctx.approvals.record_refusal(&name, peer, refusal.reason.as_str()) => {
                 tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer did not accept the pending request");
             }
             Err(_) => {}
@@ -113,18 +114,18 @@ async fn announce_to(node: &Arc<Node>, peer: &NodeName) {
 }
 
 /// The client's signed intent for a request that is pending here.
-fn intent_of(node: &Node, name: &RequestName) -> Option<v1::Envelope> {
-    let row = pending_row(node, &name.0, name.1).ok()??;
+fn intent_of(ctx: &Pipeline, name: &RequestName) -> Option<v1::Envelope> {
+    let row = pending_row(ctx, &name.0, name.1).ok()??;
     Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_out(&intent))
 }
 
-fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
-    if let Some(cancelled) = cancel::announcement(node, name)? {
+fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
+    if let Some(cancelled) = cancel::announcement(ctx, name)? {
         return Ok(Some(cancelled));
     }
-    let Some(row) = pending_row(node, &name.0, name.1)? else { return Ok(None) };
+    let Some(row) = pending_row(ctx, &name.0, name.1)? else { return Ok(None) };
     let intent = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    let mut rows = stored_approvals(node, &name.0, name.1)?;
+    let mut rows = stored_approvals(ctx, &name.0, name.1)?;
     // A rejection is final: send it first, so that approvals cannot crowd it out.
     rows.sort_by_key(|row| std::cmp::Reverse(row.verdict.number()));
     let envelopes = rows.iter().filter_map(|row| Envelope::decode(row.envelope.as_slice()).ok());
@@ -142,7 +143,7 @@ fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceAp
 /// # Errors
 /// A [`Refusal`] when this node does not accept the request as pending.
 pub async fn on_announcement(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     from: NodeName,
     request: v1::AnnounceApprovalRequest,
 ) -> Result<(v1::AnnounceApprovalResponse, Option<PendingApprovalRow>), Refusal> {
@@ -150,38 +151,38 @@ pub async fn on_announcement(
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "approval"));
     }
     if request.cancelled.is_some() {
-        return Ok((cancel::on_cancellation(node, &wire::envelope_in(request.cancelled)?).await?, None));
+        return Ok((cancel::on_cancellation(ctx, &wire::envelope_in(request.cancelled)?).await?, None));
     }
     let envelope = wire::envelope_in(request.intent)?;
-    let opened = request::content::verify_with_content(node, envelope, &Origin::Peer(from.clone())).await?;
+    let opened = request::content::verify_with_content(ctx, envelope, &Origin::Peer(from.clone())).await?;
     let intent = opened.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;
-    if let Some(result) = request::stored_result(node, &opened)? {
+    if let Some(result) = request::stored_result(ctx, &opened)? {
         // Only the token domain's home node knows the result of a card request.
         let has_other_home =
-            node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
+            ctx.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *ctx.name());
         // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
         let is_certified = KeyRetirement::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
         let result = if has_other_home || is_certified { Vec::new() } else { result };
         return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);
-    let owner = NodeName::parse(&request.owner).ok().filter(|owner| node.bundle().roster().node(owner).is_some());
+    let owner = NodeName::parse(&request.owner).ok().filter(|owner| ctx.bundle().roster().node(owner).is_some());
     let accept = async {
-        let decoded = decode(node, opened.clone(), &from).await?;
-        accept_pending(node, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
+        let decoded = decode(ctx, opened.clone(), &from).await?;
+        accept_pending(ctx, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
     };
     // A restarted witness fetches the key here from the announcing peer, because the request's owner may be
     // unreachable.
-    let has_key = node.keys.get(&intent.key).is_some() || node.hsm_keys.get(&intent.key).is_some();
-    let is_known = has_key && pending_row(node, &name.0, name.1)?.is_some();
-    let mut has_changed = !is_known && request::offload(node, intent, accept).await?;
+    let has_key = ctx.keys.get(&intent.key).is_some() || ctx.hsm_keys.get(&intent.key).is_some();
+    let is_known = has_key && pending_row(ctx, &name.0, name.1)?.is_some();
+    let mut has_changed = !is_known && request::offload(ctx, intent, accept).await?;
     let ack = v1::AnnounceApprovalResponse::default();
-    let Some(row) = pending_row(node, &name.0, name.1)? else { return Ok((ack, None)) };
+    let Some(row) = pending_row(ctx, &name.0, name.1)? else { return Ok((ack, None)) };
     for envelope in request.said {
         let envelope = wire::envelope_in(Some(envelope))?;
-        match accept_approval(node, &row, &envelope).await {
+        match accept_approval(ctx, &row, &envelope).await {
             Ok(is_new) => has_changed |= is_new,
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
             // bundle may differ.
@@ -192,9 +193,9 @@ pub async fn on_announcement(
         }
     }
     if has_changed {
-        node.approvals.mark_changed(&name);
+        ctx.approvals.mark_changed(&name);
         // Forward it, because the peer may crash before it has reached every node.
-        gossip_pending(node);
+        gossip_pending(ctx);
     }
     Ok((ack, has_changed.then_some(row)))
 }
@@ -202,25 +203,25 @@ pub async fn on_announcement(
 /// Stores a peer's request as pending, if this node's own policy decision requires approvals. Returns whether it is
 /// new.
 async fn accept_pending(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     decoded: &DecodedRequest,
     from: &NodeName,
     owner: &NodeName,
 ) -> Result<bool, Refusal> {
     let intent = decoded.opened().intent();
-    let _learning = node.approvals.write_lock().await;
-    if pending_row(node, &intent.tenant, intent.request_id)?.is_some() {
+    let _lock = ctx.approvals.write_lock().await;
+    if pending_row(ctx, &intent.tenant, intent.request_id)?.is_some() {
         return Ok(false);
     }
-    let stored = node.store.request(&intent.tenant, &intent.request_id)?;
+    let stored = ctx.store.request(&intent.tenant, &intent.request_id)?;
     let final_states =
         [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
     if stored.is_some_and(|row| final_states.contains(&row.state)) {
         return Ok(false);
     }
-    match decoded.policy_query().decide(&node.bundle(), now()) {
+    match decoded.policy_query().decide(&ctx.bundle(), now()) {
         Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-            store_pending(node, decoded, Origin::Peer(from.clone()), owner, &missing).await
+            store_pending(ctx, decoded, Origin::Peer(from.clone()), owner, &missing).await
         }
         Err(refusal) => Err(refusal),
         Ok(_) => Err(Reason::NotWaiting.into()),

@@ -1,9 +1,10 @@
 //! Encodes pending requests for clients and approvers.
 
 use super::{DecodedRequest, decode_row, stored_approvals};
-use crate::node::approvals::SigningFailure;
-use crate::node::{Node, now};
-use crate::request::offload_for_row;
+use crate::clock::now;
+use crate::pipeline::request::offload_for_row;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow};
@@ -19,17 +20,17 @@ const APPROVED: &str = "approved";
 ///
 /// # Errors
 /// A [`Refusal`] when this node cannot decode it.
-pub async fn view(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
-    let approvals = stored_approvals(node, &row.tenant, row.request)?;
-    view_with(node, row, &approvals).await
+pub async fn view(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
+    let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+    view_with(ctx, row, &approvals).await
 }
 
 async fn view_with(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     row: &PendingApprovalRow,
     approvals: &[ApprovalRow],
 ) -> Result<v1::PendingRequest, Refusal> {
-    offload_for_row(node, row, async { Ok(pending_out(node, row, &decode_row(node, row).await?, approvals)) }).await
+    offload_for_row(ctx, row, async { Ok(pending_out(ctx, row, &decode_row(ctx, row).await?, approvals)) }).await
 }
 
 /// Lists the tenant's pending requests, without the summaries that approvers sign. Omits requests that this node cannot
@@ -37,16 +38,16 @@ async fn view_with(
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn list_pending(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
-    let rows = node.store.pending_approvals()?;
+pub async fn list_pending(ctx: &Arc<Pipeline>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
+    let rows = ctx.store.pending_approvals()?;
     let mut all = Vec::new();
     let at = now();
     let open = |row: &&PendingApprovalRow| {
         !super::is_expired(row, at)
-            && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
+            && crate::pipeline::approval::cancel::check_not_cancelled(ctx, &row.tenant, row.request).is_ok()
     };
     for row in rows.iter().filter(|row| row.tenant == *tenant).filter(open) {
-        if let Ok(full) = view_with(node, row, &stored_approvals(node, &row.tenant, row.request)?).await {
+        if let Ok(full) = view_with(ctx, row, &stored_approvals(ctx, &row.tenant, row.request)?).await {
             all.push(v1::PendingRequest {
                 summary: String::new(),
                 approvers: Vec::new(),
@@ -63,19 +64,19 @@ pub async fn list_pending(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
+pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
-    let (mut past, at) = (node.store.pending_approvals()?, now());
-    let mut rows = node.store.ended_approvals(tenant)?;
+    let (mut past, at) = (ctx.store.pending_approvals()?, now());
+    let mut rows = ctx.store.ended_approvals(tenant)?;
     past.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
     past.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
     rows.extend(past);
     let mut all = Vec::new();
     for row in rows {
-        let request = node.store.request(&row.tenant, &row.request)?;
-        let approvals = stored_approvals(node, &row.tenant, row.request)?;
+        let request = ctx.store.request(&row.tenant, &row.request)?;
+        let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
         let closed_reason =
-            super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
+            super::check_open(ctx, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
         let state = match closed_reason {
             None => "expired",
             Some(Reason::Rejected) => "rejected",
@@ -83,7 +84,7 @@ pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest
             Some(other) => return Err(other.into()),
         };
         all.extend(request.map(|request| v1::PendingRequest {
-            node: node.name().to_string(),
+            node: ctx.name().to_string(),
             tenant: row.tenant.to_string(),
             request_id: row.request.0.to_vec(),
             client: request.reserved_id.client.to_string(),
@@ -106,19 +107,19 @@ pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub async fn with_approvals(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     mut request: v1::Request,
     tenant: &Tenant,
 ) -> Result<v1::Request, Refusal> {
     let Some(id) = tally_domain::RequestId::from_slice(&request.request_id) else { return Ok(request) };
-    let rows = stored_approvals(node, tenant, id)?;
+    let rows = stored_approvals(ctx, tenant, id)?;
     request.said = rows.iter().map(decision_out).collect();
-    if let Some(row) = super::pending_row(node, tenant, id)?
-        && super::check_open(node, tenant, id, &rows).is_ok()
+    if let Some(row) = super::pending_row(ctx, tenant, id)?
+        && super::check_open(ctx, tenant, id, &rows).is_ok()
     {
         // Decoding may need peers, so only the owner replica can continue.
-        node.check_owner()?;
-        let pending = view(node, &row).await.ok();
+        ctx.check_owner()?;
+        let pending = view(ctx, &row).await.ok();
         // An approved request may be being signed at this moment.
         let approved = pending.as_ref().is_some_and(|pending| pending.state == APPROVED);
         if super::is_expired(&row, now()) && !approved {
@@ -145,11 +146,11 @@ fn mark_expired(request: &mut v1::Request) {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn with_pending_state(node: &Node, mut request: v1::Request, tenant: &Tenant) -> Result<v1::Request, Refusal> {
+pub fn with_pending_state(ctx: &Pipeline, mut request: v1::Request, tenant: &Tenant) -> Result<v1::Request, Refusal> {
     if request.state() != v1::RequestState::Completed
         && let Some(id) = tally_domain::RequestId::from_slice(&request.request_id)
-        && let Some(row) = super::pending_row(node, tenant, id)?
-        && super::check_open(node, tenant, id, &stored_approvals(node, tenant, id)?).is_ok()
+        && let Some(row) = super::pending_row(ctx, tenant, id)?
+        && super::check_open(ctx, tenant, id, &stored_approvals(ctx, tenant, id)?).is_ok()
     {
         if super::is_expired(&row, now()) { mark_expired(&mut request) } else { mark_awaiting(&mut request) }
     }
@@ -157,13 +158,13 @@ pub fn with_pending_state(node: &Node, mut request: v1::Request, tenant: &Tenant
 }
 
 fn pending_out(
-    node: &Node,
+    ctx: &Pipeline,
     row: &PendingApprovalRow,
     decoded: &DecodedRequest,
     approvals: &[ApprovalRow],
 ) -> v1::PendingRequest {
     // Use one bundle throughout: another may become active meanwhile.
-    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), node.bundle(), now());
+    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), ctx.bundle(), now());
     let summary = query.summary(&bundle);
     let valid = query.valid_approvals(&bundle, approvals, now);
     let counts = |row: &&ApprovalRow| {
@@ -174,7 +175,7 @@ fn pending_out(
     let (state, reason, needs) = match query.approval_state(&bundle, approvals, now) {
         ApprovalState::Pending(needs) => ("waiting", String::new(), needs),
         ApprovalState::Approved => {
-            blocker = node.approvals.last_failure(&(row.tenant.clone(), row.request)).unwrap_or_default();
+            blocker = ctx.approvals.last_failure(&(row.tenant.clone(), row.request)).unwrap_or_default();
             (APPROVED, std::mem::take(&mut blocker.reason), Vec::new())
         }
         ApprovalState::Rejected(_) => ("rejected", String::new(), Vec::new()),
@@ -182,7 +183,7 @@ fn pending_out(
     };
     let approvers = bundle.approvers(&query.needs(&bundle, now), &intent.client);
     v1::PendingRequest {
-        node: node.name().to_string(),
+        node: ctx.name().to_string(),
         tenant: intent.tenant.to_string(),
         request_id: intent.request_id.0.to_vec(),
         client: intent.client.to_string(),

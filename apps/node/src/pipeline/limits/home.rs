@@ -1,14 +1,15 @@
 //! Velocity limits on work that a key's home node does alone with its HSM. If a limit applies, the home node must have
 //! a quorum certificate on disk before it calls the HSM. Every other node decides on its vote independently.
 
-use crate::approval;
-use crate::disk::commit;
-use crate::limits;
-use crate::limits::usage;
-use crate::node::sessions::Inbound;
-use crate::node::{Node, fresh_rng, now};
-use crate::request::decisions;
-use crate::wire;
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::approval;
+use crate::pipeline::limits::{self, usage};
+use crate::pipeline::request::decisions;
+use crate::pipeline::state::Pipeline;
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
+use crate::state::inbox::Inbound;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ const PAUSE_MS: std::ops::Range<u64> = 20..160;
 /// `VELOCITY_LIMIT`, naming the limit, when the budget is exhausted; `VOTERS` when too few nodes are reachable;
 /// `CONTENTION` when other requests won every attempt; or a voter's reason for refusing.
 pub async fn certify(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     work: &HomeWork,
     home_facts: Option<FactsFromHome>,
@@ -56,12 +57,12 @@ pub async fn certify(
     if let Some(clearance) = work.uncharged() {
         return Ok(clearance);
     }
-    let mut budget_search = budget_search(node, work);
+    let mut budget_search = budget_search(ctx, work);
     let mut last = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
-        let outcome = match reserve(node, opened, work, &budget_search).await {
+        let outcome = match reserve(ctx, opened, work, &budget_search).await {
             Ok((reservation, own)) => {
-                collect_votes(node, opened, reservation, own, work.approvals(), home_facts).await?
+                collect_votes(ctx, opened, reservation, own, work.approvals(), home_facts).await?
             }
             // A session that this node leads was faster.
             Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
@@ -80,10 +81,10 @@ pub async fn certify(
 
 /// Starts the search for budget in this node's own part of each limit bucket. Two home nodes that started at the same
 /// end would each vote for the same ranges, and neither would get them.
-fn budget_search(node: &Node, work: &HomeWork) -> BudgetSearch {
-    let bundle = node.bundle();
+fn budget_search(ctx: &Pipeline, work: &HomeWork) -> BudgetSearch {
+    let bundle = ctx.bundle();
     let nodes = &bundle.roster().nodes;
-    let number = nodes.iter().position(|n| n.name == *node.name()).unwrap_or(0);
+    let number = nodes.iter().position(|n| n.name == *ctx.name()).unwrap_or(0);
     let [number, of] = [number, nodes.len()].map(|n| u8::try_from(n).unwrap_or(u8::MAX));
     BudgetSearch::new(work.charges()).starting_in(Partition { index: number, count: of })
 }
@@ -91,7 +92,7 @@ fn budget_search(node: &Node, work: &HomeWork) -> BudgetSearch {
 /// Logs the denial if a limit is exhausted or the key is frozen or retired. Other reasons for missing votes are
 /// transient and do not count as decisions.
 pub async fn log_refusal(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     origin: Origin,
     refusal: Refusal,
@@ -99,10 +100,10 @@ pub async fn log_refusal(
 ) -> Refusal {
     match refusal.reason {
         Reason::VelocityLimit => {
-            let buckets = usage::after_own_refusal(node, &work.claimant(), work.charges(), &refusal);
-            decisions::log_refusal_with_usage(node, opened, origin, refusal, buckets).await
+            let buckets = usage::after_own_refusal(ctx, &work.claimant(), work.charges(), &refusal);
+            decisions::log_refusal_with_usage(ctx, opened, origin, refusal, buckets).await
         }
-        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(node, opened, origin, refusal).await,
+        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(ctx, opened, origin, refusal).await,
         _ => refusal,
     }
 }
@@ -112,14 +113,14 @@ pub async fn log_refusal(
 /// # Errors
 /// As [`decisions::log_permit_with_usage`].
 pub async fn log_permit(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     origin: Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
-    let usage = || usage::current(node, &work.claimant(), work.charges());
-    decisions::log_permit_with_usage(node, opened, origin, &work.task().rule, summary, Vec::new(), usage).await
+    let usage = || usage::current(ctx, &work.claimant(), work.charges());
+    decisions::log_permit_with_usage(ctx, opened, origin, &work.task().rule, summary, Vec::new(), usage).await
 }
 
 /// Logs that the limits have budget again, if the request's last audit log entry says that they had none.
@@ -127,14 +128,14 @@ pub async fn log_permit(
 /// # Errors
 /// `STORAGE`.
 pub async fn log_budget_available(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     origin: &Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
-    let usage = || usage::current(node, &work.claimant(), work.charges());
-    decisions::log_budget_available(node, opened, origin, &work.task().rule, || summary.to_owned(), usage).await
+    let usage = || usage::current(ctx, &work.claimant(), work.charges());
+    decisions::log_budget_available(ctx, opened, origin, &work.task().rule, || summary.to_owned(), usage).await
 }
 
 /// How a round of votes ended.
@@ -150,31 +151,31 @@ enum VoteRound {
 /// Finds free budget and votes to reserve it. A node runs one search at a time, so that its own requests do not
 /// collide.
 async fn reserve(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     work: &HomeWork,
     budget_search: &BudgetSearch,
 ) -> Result<(HomeReservation, SignedMessage), Refusal> {
-    let _turn = node.budget_search.lock().await;
+    let _turn = ctx.budget_search.lock().await;
     let holder = work.claimant();
-    let ranges = match limits::find_budget(node, &holder, budget_search)? {
+    let ranges = match limits::find_budget(ctx, &holder, budget_search)? {
         Ok(ranges) => ranges.ok_or(Reason::Bug)?,
-        Err(full) => return Err(limits::refuse_exhausted(node, &holder, work.charges(), full)?),
+        Err(full) => return Err(limits::refuse_exhausted(ctx, &holder, work.charges(), full)?),
     };
-    limits::conflicts_of(node, &holder, &ranges)?;
-    let attempts = node.store.attempts(&work.task().tenant, &holder.request)?;
+    limits::conflicts_of(ctx, &holder, &ranges)?;
+    let attempts = ctx.store.attempts(&work.task().tenant, &holder.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
-    let (vote, mut batch) = reservation.vote(&node.boot, now());
-    batch.writes.extend(limits::home_bucket_name_writes(node, work));
+    let (vote, mut batch) = reservation.vote(&ctx.boot, now());
+    batch.writes.extend(limits::home_bucket_name_writes(ctx, work));
     let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(node, unless_frozen(batch, &opened.intent().key)).await?;
+    commit(ctx, unless_frozen(batch, &opened.intent().key)).await?;
     Ok((reservation, vote))
 }
 
 /// Asks all other nodes for their votes, until there are enough or too many have refused.
 async fn collect_votes(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     reservation: HomeReservation,
     own: SignedMessage,
@@ -183,15 +184,15 @@ async fn collect_votes(
 ) -> Result<VoteRound, Refusal> {
     let request = v1::VoteRequest {
         told: home_facts.map(home_facts_out),
-        ..limits::vote_request(node, opened.envelope(), approvals, reservation.body().to_bytes())
+        ..limits::vote_request(ctx, opened.envelope(), approvals, reservation.body().to_bytes())
     };
-    let bundle = node.bundle();
+    let bundle = ctx.bundle();
     let roster = bundle.roster();
     let mut ballot = reservation.ballot(own, roster.into());
     let voters = ballot.missing_voters();
-    let (fenced, eligible): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| node.peers.status(v).fenced);
+    let (fenced, eligible): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| ctx.peers.status(v).fenced);
     let (sender, mut inbox) = mpsc::channel(eligible.len().max(1));
-    limits::request_votes(node, &sender, eligible, &request);
+    limits::request_votes(ctx, &sender, eligible, &request);
     // From here on only the asking tasks hold the channel: it closes when all voters have answered.
     drop(sender);
     let mut refused = Refusals::default();
@@ -213,7 +214,7 @@ async fn collect_votes(
         return refused.outcome();
     }
     let Ok(certified) = ballot.close(now()) else { return Ok(VoteRound::Retry(Reason::Contention.into())) };
-    commit(node, unless_frozen(certified.batch(&node.boot, now()), &opened.intent().key)).await?;
+    commit(ctx, unless_frozen(certified.batch(&ctx.boot, now()), &opened.intent().key)).await?;
     Ok(VoteRound::Cleared(Box::new(certified.into_clearance())))
 }
 
@@ -275,77 +276,77 @@ impl Refusals {
 /// # Errors
 /// A [`Refusal`].
 pub async fn vote(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     home: &NodeName,
     opened: &VerifiedIntent,
     proposed: &VoteBody,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<v1::VoteResponse, Refusal> {
     let origin = Origin::Peer(home.clone());
-    let admitted = admitted(node, opened, home_facts)
+    let admitted = admitted(ctx, opened, home_facts)
         .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
     let (reservation, work, summary) = match admitted {
         Ok(admitted) => admitted,
-        Err(refusal) => return Err(decisions::log_refusal(node, opened, origin, refusal).await),
+        Err(refusal) => return Err(decisions::log_refusal(ctx, opened, origin, refusal).await),
     };
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
-    let conflicts = limits::conflicts_of(node, &work.claimant(), ranges)?;
+    let conflicts = limits::conflicts_of(ctx, &work.claimant(), ranges)?;
     if !conflicts.is_empty() {
         return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None });
     }
-    log_permit(node, opened, origin, &work, &summary).await?;
-    approval::store_approvals(node, opened, work.approvals()).await?;
-    let (vote, mut batch) = reservation.vote(&node.boot, now());
-    batch.writes.extend(limits::home_bucket_name_writes(node, &work));
+    log_permit(ctx, opened, origin, &work, &summary).await?;
+    approval::store_approvals(ctx, opened, work.approvals()).await?;
+    let (vote, mut batch) = reservation.vote(&ctx.boot, now());
+    batch.writes.extend(limits::home_bucket_name_writes(ctx, &work));
     let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(node, unless_rejected(unless_frozen(batch, &opened.intent().key), opened.intent())).await?;
+    commit(ctx, unless_rejected(unless_frozen(batch, &opened.intent().key), opened.intent())).await?;
     let vote = Some(wire::signed_message_out(&vote));
-    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: node.last_log_entry() })
+    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: ctx.last_log_entry() })
 }
 
 /// Returns this node's own decision on the home node's work, with a summary for the audit log. Each kind of work that a
 /// home node does for a client has a match arm here.
 fn admitted(
-    node: &Node,
+    ctx: &Pipeline,
     opened: &VerifiedIntent,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
     match opened.intent().action {
-        Action::Sign => admit_signature(node, opened),
-        action if WrapKind::of(action).is_some() => admit_wrapping(node, opened, home_facts),
+        Action::Sign => admit_signature(ctx, opened),
+        action if WrapKind::of(action).is_some() => admit_wrapping(ctx, opened, home_facts),
         Action::Tokenize | Action::TokenizeMany | Action::Reveal | Action::RevealMany | Action::SearchToken => {
-            admit_cards(node, opened)
+            admit_cards(ctx, opened)
         }
         _ => Err(Refusal::new(Reason::Malformed).with("field", "action")),
     }
 }
 
-fn admit_signature(node: &Node, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
-    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*held.record, held.state()), node.freezes.ledger());
-    let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &freezes, &node.bundle(), now())?;
-    let summary = permit.summary(&node.bundle());
+fn admit_signature(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
+    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
+    let (key, freezes) = ((&*held.record, held.state()), ctx.freezes.ledger());
+    let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &freezes, &ctx.bundle(), now())?;
+    let summary = permit.summary(&ctx.bundle());
     Ok((permit.into_work(), summary))
 }
 
 fn admit_wrapping(
-    node: &Node,
+    ctx: &Pipeline,
     opened: &VerifiedIntent,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
-    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*held.record, held.state()), node.freezes.ledger());
-    let work = admit_wrap_as_voter(opened, key, &freezes, home_facts_in(home_facts)?, &node.bundle(), now())?;
+    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
+    let (key, freezes) = ((&*held.record, held.state()), ctx.freezes.ledger());
+    let work = admit_wrap_as_voter(opened, key, &freezes, home_facts_in(home_facts)?, &ctx.bundle(), now())?;
     Ok((work, describe(opened.intent()).unwrap_or_default()))
 }
 
-fn admit_cards(node: &Node, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
-    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
-    let freezes = node.freezes.ledger();
+fn admit_cards(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
+    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
+    let freezes = ctx.freezes.ledger();
     // Only the home node knows whether the domain is suspended, and it asks for votes only if it is not.
     let domain_state = Some(DomainState::Active);
     let domain = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
-    let permit = admit_token(opened.clone(), domain, false, &held.record.home, &node.bundle(), now())?;
+    let permit = admit_token(opened.clone(), domain, false, &held.record.home, &ctx.bundle(), now())?;
     Ok((permit.into_work(), tokens::describe(opened.intent()).unwrap_or_default()))
 }
 

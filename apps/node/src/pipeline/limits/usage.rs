@@ -1,7 +1,8 @@
 //! Reports this node's view of limit usage, for the audit log and for users. The reports are only informational: votes
 //! enforce the limits.
 
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::pipeline::state::Pipeline;
 use tally_audit::event::BucketSnapshot;
 use tally_domain::reservation::{BucketLedger, Claimant};
 use tally_domain::{Charge, Interval, Refusal, UnixMillis};
@@ -10,34 +11,39 @@ use tally_signer::reservations::{self, BudgetSearch, FreeBudget};
 
 /// Returns the usage of the limit buckets that a permitted request is charged to. An unreadable bucket is skipped,
 /// because the usage only explains the decision, and enforcement reads the bucket again.
-pub fn current(node: &Node, holder: &Claimant, charges: &[Charge]) -> Vec<BucketSnapshot> {
+pub fn current(ctx: &Pipeline, holder: &Claimant, charges: &[Charge]) -> Vec<BucketSnapshot> {
     let at = now();
     let one = |charge: &Charge| {
-        node.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, holder, state, &[], at)).ok()
+        ctx.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, holder, state, &[], at)).ok()
     };
     charges.iter().filter_map(one).collect()
 }
 
 /// Returns the usage of a request's limit buckets, and the time at which each exhausted one has budget again.
-pub fn with_available_times(node: &Node, holder: &Claimant, charges: &[Charge], at: UnixMillis) -> Vec<BucketSnapshot> {
-    charges.iter().filter_map(|charge| bucket_usage(node, holder, charge, &[], at)).collect()
+pub fn with_available_times(
+    ctx: &Pipeline,
+    holder: &Claimant,
+    charges: &[Charge],
+    at: UnixMillis,
+) -> Vec<BucketSnapshot> {
+    charges.iter().filter_map(|charge| bucket_usage(ctx, holder, charge, &[], at)).collect()
 }
 
 /// Returns the usage of a request's limit buckets after a denial, including the reservations that voters have reported.
 pub fn after_refusal(
-    node: &Node,
+    ctx: &Pipeline,
     holder: &Claimant,
     charges: &[Charge],
     search: &BudgetSearch,
     refusal: &Refusal,
 ) -> Vec<BucketSnapshot> {
     let at = now();
-    let one = |charge: &Charge| bucket_usage(node, holder, charge, search.reported(charge.bucket), at);
+    let one = |charge: &Charge| bucket_usage(ctx, holder, charge, search.reported(charge.bucket), at);
     mark_exhausted(charges.iter().filter_map(one).collect(), refusal, at)
 }
 
 fn bucket_usage(
-    node: &Node,
+    ctx: &Pipeline,
     holder: &Claimant,
     charge: &Charge,
     reported: &[Interval],
@@ -47,13 +53,18 @@ fn bucket_usage(
         used: reservations::bucket_usage(charge, holder, state, reported, at).used,
         ..reservations::usage_with_forecast(charge, holder, state, budget, at)
     };
-    node.with_budget(charge, at, usage).ok()
+    ctx.with_budget(charge, at, usage).ok()
 }
 
 /// As `after_refusal`, for work that this node does alone.
-pub fn after_own_refusal(node: &Node, holder: &Claimant, charges: &[Charge], refusal: &Refusal) -> Vec<BucketSnapshot> {
+pub fn after_own_refusal(
+    ctx: &Pipeline,
+    holder: &Claimant,
+    charges: &[Charge],
+    refusal: &Refusal,
+) -> Vec<BucketSnapshot> {
     let at = now();
-    mark_exhausted(with_available_times(node, holder, charges, at), refusal, at)
+    mark_exhausted(with_available_times(ctx, holder, charges, at), refusal, at)
 }
 
 /// Marks the limit named in the denial as exhausted, even if this node sees free budget. Other nodes may know of more

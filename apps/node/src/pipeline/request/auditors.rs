@@ -1,7 +1,7 @@
 //! Auditors: clients that may read the data of all tenants.
 
 use crate::net::caller::Caller;
-use crate::node::Node;
+use crate::pipeline::state::Pipeline;
 use tally_domain::roster::{AUDITORS, RosterClient};
 use tally_domain::{Reason, Refusal};
 
@@ -12,14 +12,14 @@ pub fn is_auditor(client: &RosterClient) -> bool {
 
 /// Checks that the caller of an open stream is still an auditor in the active bundle's roster: a stream outlives a
 /// bundle.
-pub fn check_still_auditor(node: &Node, caller: &Caller) -> Result<(), Refusal> {
+pub fn check_still_auditor(ctx: &Pipeline, caller: &Caller) -> Result<(), Refusal> {
     // A follower's stream keeps the bundle that it began with.
-    if node.replication.is_follower()
-        && node.store.active_bundle()?.is_none_or(|active| active.digest != node.bundle().digest())
+    if ctx.replication.is_follower()
+        && ctx.store.active_bundle()?.is_none_or(|active| active.digest != ctx.bundle().digest())
     {
         return Err(Reason::BundleMismatch.into());
     }
-    match caller.client(node.bundle().roster()) {
+    match caller.client(ctx.bundle().roster()) {
         Some(client) if is_auditor(client) => Ok(()),
         Some(_) => Err(Reason::Acl.into()),
         None => Err(Reason::UnknownClient.into()),

@@ -3,9 +3,9 @@
 //! to its audit log once, and then always reads it from there.
 
 use super::offload_if;
-use crate::disk::commit;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::node::Node;
+use crate::pipeline::state::Pipeline;
+use crate::state::disk::commit;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
 use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, Origin};
@@ -29,39 +29,39 @@ const CONCURRENT_FETCHES: usize = 8;
 /// # Errors
 /// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
 pub async fn verify_with_content(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     envelope: Envelope,
     from: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
-    let opened = admit::verify_intent(&node.bundle(), envelope)?;
+    let opened = admit::verify_intent(&ctx.bundle(), envelope)?;
     let intent = opened.intent();
     if matches!(from, Origin::Client(caller) if *caller != intent.client) {
         return Err(Reason::UnknownClient.into());
     }
     let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
-    offload_if(node, true, Box::pin(attach(node, opened, content_ref, id, from))).await
+    offload_if(ctx, true, Box::pin(attach(ctx, opened, content_ref, id, from))).await
 }
 
 async fn attach(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: VerifiedIntent,
     content_ref: ContentRef,
     id: ContentId,
     from: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
-    if node.store.content_entry(&id)?.is_none() {
+    if ctx.store.content_entry(&id)?.is_none() {
         check_edition(opened.edition())?;
         match from {
             // The client is redirected to the key's home node, and this node stores nothing of the request.
-            Origin::Client(_) if has_other_home(node, opened.intent()) => {
-                node.contents.remove(id);
+            Origin::Client(_) if has_other_home(ctx, opened.intent()) => {
+                ctx.contents.remove(id);
                 return Ok(opened);
             }
-            Origin::Client(_) => log(node, id, || node.contents.uploaded(id)).await?,
-            Origin::Peer(peer) => fetch(node, peer.clone(), content_ref, id).await?,
+            Origin::Client(_) => log(ctx, id, || ctx.contents.uploaded(id)).await?,
+            Origin::Peer(peer) => fetch(ctx, peer.clone(), content_ref, id).await?,
         }
     }
-    opened.with_content(read(node, content_ref, id)?).map_err(|_| Reason::Tampered.into())
+    opened.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
 }
 
 /// Refuses detached content under a bundle of the first edition, where nodes may run that do not read it.
@@ -74,8 +74,8 @@ pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
     if edition < Edition::Two { Err(Refusal::new(Reason::Oversized).with("detail", detail)) } else { Ok(()) }
 }
 
-fn has_other_home(node: &Node, intent: &Intent) -> bool {
-    node.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *node.name())
+fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {
+    ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *ctx.name())
 }
 
 /// Returns a copy of an intent with its detached content attached, for a policy query, or `None` if no content is
@@ -83,10 +83,10 @@ fn has_other_home(node: &Node, intent: &Intent) -> bool {
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
-pub fn attached(node: &Node, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
+pub fn attached(ctx: &Pipeline, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
     let Some(content_ref) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
     let id = content_ref.id(&intent.tenant, sender);
-    let content = node.contents.uploaded(id).map_or_else(|| read(node, content_ref, id), Ok)?;
+    let content = ctx.contents.uploaded(id).map_or_else(|| read(ctx, content_ref, id), Ok)?;
     intent.clone().attach(content).map(Some).map_err(|_| Reason::Tampered.into())
 }
 
@@ -94,29 +94,29 @@ pub fn attached(node: &Node, intent: &Intent, sender: &ClientId) -> Result<Optio
 ///
 /// # Errors
 /// `MALFORMED`, `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
-pub fn on_fetch(node: &Node, request: &v1::FetchContentRequest) -> Result<v1::FetchContentResponse, Refusal> {
+pub fn on_fetch(ctx: &Pipeline, request: &v1::FetchContentRequest) -> Result<v1::FetchContentResponse, Refusal> {
     let id = Digest::from_slice(&request.id).map(ContentId).ok_or_else(|| Refusal::malformed("id"))?;
-    Ok(v1::FetchContentResponse { pieces: read_chunks(node, id, request.first_piece, FETCH_CHUNKS)? })
+    Ok(v1::FetchContentResponse { pieces: read_chunks(ctx, id, request.first_piece, FETCH_CHUNKS)? })
 }
 
 /// A content from the log.
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
-pub(super) fn read_verified(node: &Node, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
-    Ok(Some(read(node, content_ref, id)?).filter(|content| content_ref.matches(content)).ok_or(Reason::Tampered)?)
+pub(super) fn read_verified(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    Ok(Some(read(ctx, content_ref, id)?).filter(|content| content_ref.matches(content)).ok_or(Reason::Tampered)?)
 }
 
 /// A content from the log; the caller checks its hash.
-fn read(node: &Node, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
-    read_chunks(node, id, 0, content_ref.size().div_ceil(CONTENT_CHUNK_BYTES))
+fn read(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    read_chunks(ctx, id, 0, content_ref.size().div_ceil(CONTENT_CHUNK_BYTES))
 }
 
 /// Up to `count` pieces of a content from the log, joined.
-fn read_chunks(node: &Node, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
-    let first_entry = node.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
+fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
+    let first_entry = ctx.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
     let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
-    for entry in node.store.log_entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
+    for entry in ctx.store.log_entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
         match Event::from_entry(&entry).map_err(|_| Reason::Tampered)?.body {
             EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
             _ => break,
@@ -126,22 +126,22 @@ fn read_chunks(node: &Node, id: ContentId, first: u32, count: usize) -> Result<V
 }
 
 /// Writes a content into the log, unless it is there.
-async fn log(node: &Arc<Node>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
-    let _logging = node.contents.log_lock.lock().await;
-    if node.store.content_entry(&id)?.is_none() {
-        let entry = |chunk: &[u8]| node.log_entry(EventBody::Content { id, chunk: chunk.to_vec() });
+async fn log(ctx: &Arc<Pipeline>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
+    let _logging = ctx.contents.log_lock.lock().await;
+    if ctx.store.content_entry(&id)?.is_none() {
+        let entry = |chunk: &[u8]| ctx.log_entry(EventBody::Content { id, chunk: chunk.to_vec() });
         let entries = content().ok_or(Reason::ContentMissing)?.chunks(CONTENT_CHUNK_BYTES).map(entry).collect();
-        commit(node, WriteBatch { writes: vec![Write::IndexContent(id)], log_entries: entries }).await?;
+        commit(ctx, WriteBatch { writes: vec![Write::IndexContent(id)], log_entries: entries }).await?;
     }
-    node.contents.remove(id);
+    ctx.contents.remove(id);
     Ok(())
 }
 
 /// Fetches content into the audit log. The fetch continues if the peer's call ends first, so that over a slow link the
 /// peer's retry finds the content here.
-async fn fetch(node: &Arc<Node>, peer: NodeName, content_ref: ContentRef, id: ContentId) -> Result<(), Refusal> {
-    let (node, guard) = (node.clone(), node.contents.fetch_lock(&peer).await);
-    if node.store.content_entry(&id)?.is_some() {
+async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id: ContentId) -> Result<(), Refusal> {
+    let (ctx, guard) = (ctx.clone(), ctx.contents.fetch_lock(&peer).await);
+    if ctx.store.content_entry(&id)?.is_some() {
         return Ok(());
     }
     let work = tokio::spawn(async move {
@@ -149,7 +149,7 @@ async fn fetch(node: &Arc<Node>, peer: NodeName, content_ref: ContentRef, id: Co
         let calls = content_ref.size().div_ceil(FETCH_CHUNKS * CONTENT_CHUNK_BYTES);
         let responses = stream::iter((0..).step_by(FETCH_CHUNKS).take(calls)).map(|first_piece| {
             let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
-            node.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
+            ctx.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
         let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(|response| response.pieces).try_concat().await;
         // The client cannot fix this, so report this node as temporarily unavailable.
@@ -160,12 +160,12 @@ async fn fetch(node: &Arc<Node>, peer: NodeName, content_ref: ContentRef, id: Co
         let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {
             if content_ref.matches(&content) {
-                log(&node, id, || Some(content)).await
+                log(&ctx, id, || Some(content)).await
             } else {
                 Err(unavailable(Reason::ProtocolViolation))
             }
         };
-        offload_if(&node, true, checked).await
+        offload_if(&ctx, true, checked).await
     });
     work.await.map_err(|_| Reason::Bug)?
 }

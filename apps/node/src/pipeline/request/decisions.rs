@@ -2,9 +2,10 @@
 
 use super::clocks;
 use super::content::verify_with_content;
-use crate::disk::commit;
-use crate::node::logged_decisions::Decision;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::logged_decisions::Decision;
+use crate::state::disk::commit;
 use crate::telemetry::metrics::names::REFUSALS;
 use std::sync::Arc;
 use tally_audit::event::{BucketSnapshot, EventBody, Origin};
@@ -29,23 +30,23 @@ const SUMMARY_MAX_CHARS: usize = 512;
 /// # Errors
 /// As [`verify_with_content`].
 pub async fn verify_intent(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     caller: ClientId,
     envelope: Envelope,
 ) -> Result<(VerifiedIntent, Origin), Refusal> {
     let origin = Origin::Client(caller);
-    match verify_with_content(node, envelope.clone(), &origin).await {
+    match verify_with_content(ctx, envelope.clone(), &origin).await {
         Ok(opened) => {
             tracing::Span::current().record("request", opened.intent().request_id.to_string());
             Ok((opened, origin))
         }
-        Err(refusal) => Err(refuse_unverified(node, &envelope, origin, refusal).await),
+        Err(refusal) => Err(refuse_unverified(ctx, &envelope, origin, refusal).await),
     }
 }
 
 /// Logs an intent that failed verification, and returns the error. If the intent contains a card number, only the error
 /// is logged.
-pub async fn refuse_unverified(node: &Arc<Node>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
+pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
     let received = EventBody::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
     let has_card = match Intent::read_unverified(envelope) {
         Ok(intent) => field_with_pan(&intent).is_some(),
@@ -58,8 +59,8 @@ pub async fn refuse_unverified(node: &Arc<Node>, envelope: &Envelope, from: Orig
         missing: Vec::new(),
     };
     let received = Some(received).filter(|_| !has_card);
-    let log_entries = received.into_iter().chain([failed]).map(|body| node.log_entry(body)).collect();
-    match commit(node, WriteBatch { writes: Vec::new(), log_entries }).await {
+    let log_entries = received.into_iter().chain([failed]).map(|body| ctx.log_entry(body)).collect();
+    match commit(ctx, WriteBatch { writes: Vec::new(), log_entries }).await {
         Ok(_) => refusal,
         Err(storage) => storage,
     }
@@ -72,7 +73,7 @@ pub async fn refuse_unverified(node: &Arc<Node>, envelope: &Envelope, from: Orig
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_permit_with_usage(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
@@ -80,8 +81,8 @@ pub async fn log_permit_with_usage(
     extra_writes: Vec<Write>,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    let batch = permit_batch(node, opened, from.clone(), rule, summary, extra_writes, limits);
-    commit_permit(node, opened, from, rule, batch).await
+    let batch = permit_batch(ctx, opened, from.clone(), rule, summary, extra_writes, limits);
+    commit_permit(ctx, opened, from, rule, batch).await
 }
 
 /// Commits a write batch that contains a [`permit_batch`]. Logs the conflict if the store rejects it.
@@ -89,19 +90,19 @@ pub async fn log_permit_with_usage(
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
 pub async fn commit_permit(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
     batch: WriteBatch,
 ) -> Result<(), Refusal> {
-    match commit(node, batch).await {
+    match commit(ctx, batch).await {
         Ok(_) => {
-            note_permit(node, opened, rule);
+            note_permit(ctx, opened, rule);
             Ok(())
         }
         Err(changed) if changed.reason == Reason::BundleMismatch => Err(changed),
-        Err(conflict) => Err(log_conflict(node, opened, from, conflict).await),
+        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
     }
 }
 
@@ -109,7 +110,7 @@ pub async fn commit_permit(
 /// [`commit_permit`]. The store accepts it only while the deciding bundle is active. A permit that is already in the
 /// log is not logged again.
 pub fn permit_batch(
-    node: &Node,
+    ctx: &Pipeline,
     opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
@@ -118,18 +119,18 @@ pub fn permit_batch(
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> WriteBatch {
     let writes = std::iter::once(reserve_id(opened)).chain(extra_writes).collect();
-    let log_entries = match node.logged_decisions.is_new(opened, &Decision::of(opened, Ok(rule))) {
-        true => log_entries(node, opened, from, Ok(rule), summary, limits()),
+    let log_entries = match ctx.logged_decisions.is_new(opened, &Decision::of(opened, Ok(rule))) {
+        true => log_entries(ctx, opened, from, Ok(rule), summary, limits()),
         false => Vec::new(),
     };
     while_bundle_active(WriteBatch { writes, log_entries }, opened.bundle())
 }
 
 /// Remembers that a permit is in the log.
-fn note_permit(node: &Node, opened: &VerifiedIntent, rule: &str) {
+fn note_permit(ctx: &Pipeline, opened: &VerifiedIntent, rule: &str) {
     let permit = Decision::of(opened, Ok(rule));
-    if node.logged_decisions.is_new(opened, &permit) {
-        node.logged_decisions.record(opened, permit);
+    if ctx.logged_decisions.is_new(opened, &permit) {
+        ctx.logged_decisions.record(opened, permit);
     }
 }
 
@@ -139,40 +140,40 @@ fn note_permit(node: &Node, opened: &VerifiedIntent, rule: &str) {
 /// # Errors
 /// `STORAGE`.
 pub async fn log_budget_available(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     from: &Origin,
     rule: &str,
     summary: impl FnOnce() -> String,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    if !node.logged_decisions.last_hit_limit(opened) {
+    if !ctx.logged_decisions.last_hit_limit(opened) {
         return Ok(());
     }
-    let log_entries = log_entries(node, opened, from.clone(), Ok(rule), &summary(), limits());
-    commit(node, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await?;
-    node.logged_decisions.record(opened, Decision::of(opened, Ok(rule)));
+    let log_entries = log_entries(ctx, opened, from.clone(), Ok(rule), &summary(), limits());
+    commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await?;
+    ctx.logged_decisions.record(opened, Decision::of(opened, Ok(rule)));
     Ok(())
 }
 
 /// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
 /// denial, or the error that prevented logging it.
-pub async fn log_refusal(node: &Arc<Node>, opened: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
-    log_refusal_with_usage(node, opened, from, refusal, Vec::new()).await
+pub async fn log_refusal(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
+    log_refusal_with_usage(ctx, opened, from, refusal, Vec::new()).await
 }
 
 /// Like [`log_refusal`], for a request that exceeds a velocity limit. `limits` is the usage to log.
 pub async fn log_refusal_with_usage(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     from: Origin,
     refusal: Refusal,
     limits: Vec<BucketSnapshot>,
 ) -> Refusal {
-    let refusal = clocks::with_diagnosis(node, refusal, &from);
+    let refusal = clocks::with_diagnosis(ctx, refusal, &from);
     let intent = opened.intent();
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
-    count_refusal(node, &refusal, &from);
+    count_refusal(ctx, &refusal, &from);
     let refuse = Write::Refuse {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
@@ -180,30 +181,30 @@ pub async fn log_refusal_with_usage(
         at: now(),
     };
     let decision = Decision::of(opened, Err(&refusal));
-    let log_entries = match node.logged_decisions.is_new(opened, &decision) {
-        true => log_entries(node, opened, from.clone(), Err(&refusal), &summary(node, opened), limits),
+    let log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(ctx, opened, from.clone(), Err(&refusal), &summary(ctx, opened), limits),
         false => Vec::new(),
     };
     let batch = WriteBatch { writes: vec![reserve_id(opened), refuse], log_entries };
-    match commit(node, while_bundle_active(batch, opened.bundle())).await {
+    match commit(ctx, while_bundle_active(batch, opened.bundle())).await {
         Ok(_) => {
-            node.logged_decisions.record(opened, decision);
+            ctx.logged_decisions.record(opened, decision);
             refusal
         }
         Err(changed) if changed.reason == Reason::BundleMismatch => changed,
-        Err(conflict) => log_conflict(node, opened, from, conflict).await,
+        Err(conflict) => log_conflict(ctx, opened, from, conflict).await,
     }
 }
 
 /// Counts a refusal in the metrics. The labels are ids of the active bundle's rules and limits only: a peer's refusal
 /// may name anything.
-fn count_refusal(node: &Node, refusal: &Refusal, from: &Origin) {
-    let bundle = node.bundle();
+fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &Origin) {
+    let bundle = ctx.bundle();
     let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
     let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
     let decided = limit.or_else(rule).unwrap_or_default();
     let from = if matches!(from, Origin::Client(_)) { "client" } else { "peer" };
-    node.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
+    ctx.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
 }
 
 /// Logs that a request is pending approval, and commits `batch`, which stores it as pending. The caller returns
@@ -212,7 +213,7 @@ fn count_refusal(node: &Node, refusal: &Refusal, from: &Origin) {
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_pending(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     from: Origin,
     missing: &Refusal,
@@ -220,17 +221,17 @@ pub async fn log_pending(
 ) -> Result<(), Refusal> {
     let writes = std::iter::once(reserve_id(opened)).chain(batch.writes).collect();
     let decision = Decision::of(opened, Err(missing));
-    let mut log_entries = match node.logged_decisions.is_new(opened, &decision) {
-        true => log_entries(node, opened, from.clone(), Err(missing), &summary(node, opened), Vec::new()),
+    let mut log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(ctx, opened, from.clone(), Err(missing), &summary(ctx, opened), Vec::new()),
         false => Vec::new(),
     };
     log_entries.extend(batch.log_entries);
-    match commit(node, WriteBatch { writes, log_entries }).await {
+    match commit(ctx, WriteBatch { writes, log_entries }).await {
         Ok(()) => {
-            node.logged_decisions.record(opened, decision);
+            ctx.logged_decisions.record(opened, decision);
             Ok(())
         }
-        Err(conflict) => Err(log_conflict(node, opened, from, conflict).await),
+        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
     }
 }
 
@@ -238,39 +239,39 @@ pub async fn log_pending(
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn log_expired(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<(), Refusal> {
+pub async fn log_expired(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<(), Refusal> {
     let (tenant, request, reason) = (row.tenant.clone(), row.request, Reason::Expired.as_str().to_owned());
     let at = now();
     let refuse = Write::Refuse { tenant: tenant.clone(), request, reason: reason.clone(), at };
     let end = Write::Approval(ApprovalWrite::End { tenant, request, at });
     let ended = EventBody::SessionFailed { request_id: Some(request), reason, culprit: None, missing: Vec::new() };
-    commit(node, WriteBatch { writes: vec![end, refuse], log_entries: vec![node.log_entry(ended)] }).await.map(|_| ())
+    commit(ctx, WriteBatch { writes: vec![end, refuse], log_entries: vec![ctx.log_entry(ended)] }).await.map(|_| ())
 }
 
 /// The summary of a refused request, as far as this node can decode it.
-fn summary(node: &Node, opened: &VerifiedIntent) -> String {
+fn summary(ctx: &Pipeline, opened: &VerifiedIntent) -> String {
     if let Some(text) = wrap::describe(opened.intent()).or_else(|| tokens::describe(opened.intent())) {
         return text;
     }
-    if let Ok(operation) = node.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
-        return operation.summary(opened.intent(), &node.bundle());
+    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &ctx.bundle());
     }
-    if let Ok(operation) = node.with_key(&opened.intent().key, |key| RetirementRequest::read(opened.intent(), key)) {
-        return operation.summary(opened.intent(), &node.bundle());
+    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| RetirementRequest::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &ctx.bundle());
     }
-    if let Some(held) = node.hsm_keys.get(&opened.intent().key) {
+    if let Some(held) = ctx.hsm_keys.get(&opened.intent().key) {
         let subject = hsm_sign::subject(opened.clone(), &held.record, held.state());
-        return subject.map(|s| tally_policy::summary(&node.bundle(), s.facts())).unwrap_or_default();
+        return subject.map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default();
     }
-    let held = node.keys.get(&opened.intent().key);
+    let held = ctx.keys.get(&opened.intent().key);
     let key = held.as_ref().map(|h| (&*h.record, h.state));
-    admit::subject(opened.clone(), key).map(|s| tally_policy::summary(&node.bundle(), s.facts())).unwrap_or_default()
+    admit::subject(opened.clone(), key).map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default()
 }
 
 /// Logs that a request ID could not be reserved, and returns the error.
-pub async fn log_conflict(node: &Arc<Node>, opened: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
-    let log_entries = log_entries(node, opened, from, Err(&conflict), "", Vec::new());
-    match commit(node, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await {
+pub async fn log_conflict(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
+    let log_entries = log_entries(ctx, opened, from, Err(&conflict), "", Vec::new());
+    match commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await {
         Ok(_) => conflict,
         Err(storage) => storage,
     }
@@ -291,17 +292,23 @@ pub fn reserve_id(opened: &VerifiedIntent) -> Write {
 }
 
 /// Returns the audit log entry for a received intent.
-pub fn received(node: &Node, opened: &VerifiedIntent, from: Origin) -> Vec<u8> {
-    node.log_entry(EventBody::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
+pub fn received(ctx: &Pipeline, opened: &VerifiedIntent, from: Origin) -> Vec<u8> {
+    ctx.log_entry(EventBody::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
 }
 
 /// Returns the audit log entries for an intent that was received and permitted.
-pub fn permit_entries(node: &Node, opened: &VerifiedIntent, from: Origin, rule: &str, summary: &str) -> Vec<Vec<u8>> {
-    log_entries(node, opened, from, Ok(rule), summary, Vec::new())
+pub fn permit_entries(
+    ctx: &Pipeline,
+    opened: &VerifiedIntent,
+    from: Origin,
+    rule: &str,
+    summary: &str,
+) -> Vec<Vec<u8>> {
+    log_entries(ctx, opened, from, Ok(rule), summary, Vec::new())
 }
 
 fn log_entries(
-    node: &Node,
+    ctx: &Pipeline,
     opened: &VerifiedIntent,
     from: Origin,
     outcome: Result<&str, &Refusal>,
@@ -318,5 +325,5 @@ fn log_entries(
         summary: summary.chars().take(SUMMARY_MAX_CHARS).collect(),
         limits,
     };
-    vec![received(node, opened, from), node.log_entry(decided)]
+    vec![received(ctx, opened, from), ctx.log_entry(decided)]
 }

@@ -1,7 +1,7 @@
 //! Keeps work on large requests off the runtime's workers. Decoding and deciding a payroll file takes tenths of a
 //! second. A worker blocked for that long delays all other calls, including freezes, and makes the node appear hung.
 
-use crate::node::Node;
+use crate::pipeline::state::Pipeline;
 use futures_util::future::Either;
 use prost::Message as _;
 use std::future::poll_fn;
@@ -18,21 +18,25 @@ tokio::task_local! {
 }
 
 /// Runs `work`, offloading it if the request has detached content.
-pub fn offload<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
-    offload_if(node, intent.detached.is_some(), work)
+pub fn offload<W: Future>(ctx: &Pipeline, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
+    offload_if(ctx, intent.detached.is_some(), work)
 }
 
 /// Like `aside`, for a request that is pending approval.
-pub fn offload_for_row<W: Future>(node: &Node, row: &PendingApprovalRow, work: W) -> impl Future<Output = W::Output> {
+pub fn offload_for_row<W: Future>(
+    ctx: &Pipeline,
+    row: &PendingApprovalRow,
+    work: W,
+) -> impl Future<Output = W::Output> {
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
-    offload_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
+    offload_if(ctx, intent.is_some_and(|intent| intent.detached.is_some()), work)
 }
 
 /// Runs `work`, offloading it if `is_large`.
-pub fn offload_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
+pub fn offload_if<W: Future>(ctx: &Pipeline, is_large: bool, work: W) -> impl Future<Output = W::Output> {
     if is_large {
-        Either::Left(run_offloaded(&node.contents.decode_permits.0, Box::pin(work)))
+        Either::Left(run_offloaded(&ctx.contents.decode_permits.0, Box::pin(work)))
     } else {
         Either::Right(work)
     }

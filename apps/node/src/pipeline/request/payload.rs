@@ -3,8 +3,8 @@
 //! is already in the audit log.
 
 use super::{content, offload_if};
-use crate::node::Node;
-use crate::wire;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
 use prost::Message as _;
 use tally_domain::{Reason, Refusal};
 use tally_proto::v1;
@@ -14,16 +14,16 @@ use tally_signer::result::SignResult;
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.
-pub async fn full_result(node: &Node, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
+pub async fn full_result(ctx: &Pipeline, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
     let response = wire::result_out(stored).map_err(|_| Reason::Tampered)?;
     if response.format.is_empty() {
         return Ok(response);
     }
     let result = SignResult::decode(stored).map_err(|_| Reason::Tampered)?;
     let source = result.source.as_ref().ok_or(Reason::Tampered)?;
-    let assembled = offload_if(node, source.detached().is_some(), async {
+    let assembled = offload_if(ctx, source.detached().is_some(), async {
         match source.detached() {
-            Some((content_ref, id)) => result.assemble(&content::read_verified(node, content_ref, id)?),
+            Some((content_ref, id)) => result.assemble(&content::read_verified(ctx, content_ref, id)?),
             None => result.assemble(&source.content),
         }
     });

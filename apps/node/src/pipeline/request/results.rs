@@ -1,10 +1,11 @@
 //! Verifies and stores the results of requests that other nodes have completed.
 
 use super::{decisions, offload, stored_result, verify_forwarded};
-use crate::disk::commit;
-use crate::node::hsm_keys::HsmKeyEntry;
-use crate::node::last_signed::SigningRole;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::last_signed::SigningRole;
+use crate::state::disk::commit;
+use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::ports::store::{AttemptState, WriteBatch};
@@ -19,35 +20,35 @@ use tally_signer::request::complete;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn store_result(node: &Arc<Node>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
-    let opened = verify_forwarded(node, request.intent, &Origin::Peer(peer.clone())).await?;
-    offload(node, opened.intent(), store(node, &opened, peer, request.result)).await
+pub async fn store_result(ctx: &Arc<Pipeline>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
+    let opened = verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    offload(ctx, opened.intent(), store(ctx, &opened, peer, request.result)).await
 }
 
-async fn store(node: &Arc<Node>, opened: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
+async fn store(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
     let origin = Origin::Peer(peer.clone());
     let intent = opened.intent();
-    let _guard = node.inflight.take(&intent.tenant, intent.request_id).await;
-    if stored_result(node, opened)?.is_some() {
+    let _guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
+    if stored_result(ctx, opened)?.is_some() {
         return Ok(());
     }
-    if let Some(held) = node.hsm_keys.get(&intent.key) {
+    if let Some(held) = ctx.hsm_keys.get(&intent.key) {
         if held.is_domain() {
-            return store_card_result(node, opened, &peer, &held, result).await;
+            return store_card_result(ctx, opened, &peer, &held, result).await;
         }
-        return store_hsm_result(node, opened, origin, &held, &result).await;
+        return store_hsm_result(ctx, opened, origin, &held, &result).await;
     }
-    let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
+    let key = ctx.keys.get(&intent.key).map(|held| (held.record, held.state));
     let received = WriteBatch {
         writes: vec![decisions::reserve_id(opened)],
-        log_entries: vec![decisions::received(node, opened, origin)],
+        log_entries: vec![decisions::received(ctx, opened, origin)],
     };
-    let batch = member::result_batch(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
-    commit(node, batch).await?;
+    let batch = member::result_batch(received, opened, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
+    commit(ctx, batch).await?;
     // A node that took part in a single-call signature receives the result here.
-    let attempts = node.store.attempts(&intent.tenant, &intent.request_id)?;
+    let attempts = ctx.store.attempts(&intent.tenant, &intent.request_id)?;
     let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
-    node.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
+    ctx.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
     Ok(())
 }
 
@@ -56,7 +57,7 @@ async fn store(node: &Arc<Node>, opened: &VerifiedIntent, peer: NodeName, result
 /// # Errors
 /// A [`Refusal`].
 async fn store_hsm_result(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     origin: Origin,
     held: &HsmKeyEntry,
@@ -64,13 +65,13 @@ async fn store_hsm_result(
 ) -> Result<(), Refusal> {
     let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
     let completed = hsm_sign::verify_peer_result(subject, result)?;
-    let entries = vec![decisions::received(node, opened, origin)];
+    let entries = vec![decisions::received(ctx, opened, origin)];
     commit(
-        node,
+        ctx,
         WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries },
     )
     .await?;
-    node.record_signature(&held.record.name, SigningRole::Observer);
+    ctx.record_signature(&held.record.name, SigningRole::Observer);
     Ok(())
 }
 
@@ -79,7 +80,7 @@ async fn store_hsm_result(
 /// # Errors
 /// `PROTOCOL_VIOLATION` when the peer is not the domain's home node; `STORAGE`.
 async fn store_card_result(
-    node: &Arc<Node>,
+    ctx: &Arc<Pipeline>,
     opened: &VerifiedIntent,
     peer: &NodeName,
     held: &HsmKeyEntry,
@@ -90,8 +91,8 @@ async fn store_card_result(
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
     }
     let done = complete(intent, result, now());
-    let entries = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
-    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries })
+    let entries = vec![decisions::received(ctx, opened, Origin::Peer(peer.clone()))];
+    commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries })
         .await
         .map(|_| ())
 }

@@ -1,6 +1,6 @@
 //! Looks up the tenant that owns a key, and shares a node's bounded resources among tenants.
 
-use crate::node::Node;
+use crate::pipeline::state::Pipeline;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::roster::Roster;
 use tally_domain::{KeyName, Tenant};
@@ -10,9 +10,9 @@ use tally_domain::{KeyName, Tenant};
 const RESERVED_ONE_IN: usize = 2;
 
 /// The tenant that owns a key, KEK or token domain, if this node knows it.
-pub fn owner(node: &Node, key: &KeyName) -> Option<Tenant> {
-    let threshold = node.keys.get(key).map(|held| held.record.tenant.clone());
-    threshold.or_else(|| node.hsm_keys.get(key).map(|held| held.record.tenant.clone()))
+pub fn owner(ctx: &Pipeline, key: &KeyName) -> Option<Tenant> {
+    let threshold = ctx.keys.get(key).map(|held| held.record.tenant.clone());
+    threshold.or_else(|| ctx.hsm_keys.get(key).map(|held| held.record.tenant.clone()))
 }
 
 /// The tenants that have clients.

@@ -1,7 +1,7 @@
 //! Tracks requests that are pending approval: which peers have their latest state, and when this node re-evaluates
 //! each. This state is only in memory. The requests and their approvals are in the store.
 
-use crate::node::backoff::Backoff;
+use crate::state::backoff::Backoff;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};

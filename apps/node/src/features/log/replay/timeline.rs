@@ -1,8 +1,8 @@
 //! Collects each request's history from the audit log: its effective decision, whether it was signed, and its approvals
 //! and rejections. These are known only once the log has been read to its end.
 
-use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
-use crate::node::Node;
+use crate::features::log::LogContext;
+use crate::features::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use std::collections::{BTreeSet, HashMap};
 use tally_audit::event::Verdict;
 use tally_domain::approval;
@@ -106,12 +106,12 @@ impl Timeline {
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn collect_timelines(
-    node: &Node,
+    ctx: &LogContext,
     since: UnixMillis,
     end: u64,
 ) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
     let mut all: HashMap<(Tenant, RequestId), Timeline> = HashMap::new();
-    scan_requests(node, since, end, |RequestEntry { index, tenant, request, event, .. }| {
+    scan_requests(ctx, since, end, |RequestEntry { index, tenant, request, event, .. }| {
         let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {
             decision_index: u64::MAX,
             by_rule: false,

@@ -1,10 +1,10 @@
 //! Carries out the cleanup of a failed session, in the order that `tally_signer::session::end` defines.
 
 use super::deliver;
-use crate::node::Node;
-use crate::node::sessions::SessionHandle;
-use crate::peers::bans;
-use crate::sign::pending_checks::{self, CheckMarker};
+use crate::features::bans;
+use crate::features::sign::SignContext;
+use crate::features::sign::pending_checks::{self, CheckMarker};
+use crate::features::sign::sessions::SessionHandle;
 use std::sync::Arc;
 use tally_domain::ports::store::{BanRow, WriteBatch};
 use tally_domain::{KeyName, NodeName, Refusal};
@@ -12,7 +12,7 @@ use tally_signer::session::SessionExit;
 
 /// A session that has failed.
 pub(super) struct AbortedSession {
-    pub(super) node: Arc<Node>,
+    pub(super) ctx: Arc<SignContext>,
     pub(super) slot: SessionHandle,
     pub(super) mark: Option<CheckMarker>,
     pub(super) key: KeyName,
@@ -23,25 +23,25 @@ pub(super) struct AbortedSession {
 
 impl SessionExit for AbortedSession {
     fn ban(&self, ban: BanRow) {
-        self.node.bans.put(ban);
+        self.ctx.bans.put(ban);
     }
 
     async fn commit_last(&mut self, batch: WriteBatch) -> Result<(), Refusal> {
-        pending_checks::commit_and_remove(&self.node, batch, &mut self.mark).await
+        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.mark).await
     }
 
     fn retry_ban_write(&mut self, ban: BanRow) {
-        let (node, mark) = (self.node.clone(), self.mark.take());
+        let (ctx, mark) = (self.ctx.clone(), self.mark.take());
         tokio::spawn(async move {
-            bans::write_until_stored(node, ban, mark.as_ref().map(CheckMarker::id)).await;
+            bans::write_until_stored(Arc::clone(&ctx), ban, mark.as_ref().map(CheckMarker::id)).await;
             mark.into_iter().for_each(CheckMarker::set_removed);
         });
     }
 
     fn send_abort(&self, to: &NodeName) {
         let Some(bytes) = self.abort.clone() else { return };
-        let (node, key, to) = (self.node.clone(), self.key.clone(), to.clone());
+        let (ctx, key, to) = (self.ctx.clone(), self.key.clone(), to.clone());
         let (session, from) = (self.slot.key, self.my_index);
-        tokio::spawn(async move { deliver(&node, &key, &to, session, from, bytes).await });
+        tokio::spawn(async move { deliver(&ctx, &key, &to, session, from, bytes).await });
     }
 }

@@ -1,19 +1,19 @@
 //! The node's side of `LeaderHost`: timers, calls to peers, and metrics.
 
 use super::NodeHost;
-use crate::approval;
-use crate::disk::commit;
-use crate::limits;
-use crate::node::inflight::Guard;
-use crate::node::last_signed::SigningRole;
-use crate::peers::{epochs, send_heartbeat};
-use crate::request::decisions;
-use crate::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
-use crate::sign::messages;
-use crate::sign::pending_checks::MarkedSlot;
+use crate::features::heartbeat::send_heartbeat;
+use crate::features::shares::epochs;
+use crate::features::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
+use crate::features::sign::messages;
+use crate::features::sign::pending_checks::MarkedSlot;
+use crate::net::wire;
+use crate::pipeline::request::decisions;
+use crate::pipeline::state::inflight::Guard;
+use crate::pipeline::state::last_signed::SigningRole;
+use crate::pipeline::{approval, limits};
+use crate::state::disk::commit;
 use crate::telemetry::stages::StageTimer;
 use crate::timings::timings;
-use crate::wire;
 use futures_util::future::join_all;
 use std::time::Duration;
 use tally_audit::event::Origin;
@@ -36,7 +36,7 @@ impl LeaderHost for NodeHost {
     type Stage = StageTimer;
 
     async fn lock(&self, intent: &Intent) -> Guard {
-        self.node.inflight.take(&intent.tenant, intent.request_id).await
+        self.ctx.inflight().take(&intent.tenant, intent.request_id).await
     }
 
     async fn pause(&self, time: Duration) {
@@ -49,15 +49,15 @@ impl LeaderHost for NodeHost {
         origin: &Origin,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
-        match approval::decide_with_approvals(&self.node, opened, admit).await {
+        match approval::decide_with_approvals(&self.ctx, opened, admit).await {
             Ok(permit) => Ok(permit),
-            Err(refusal) => Err(approval::queue_or_refuse(&self.node, opened, origin.clone(), refusal).await),
+            Err(refusal) => Err(approval::queue_or_refuse(&self.ctx, opened, origin.clone(), refusal).await),
         }
     }
 
     async fn log_received(&self, opened: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
-        let entries = vec![decisions::received(&self.node, opened, origin.clone())];
-        commit(&self.node, WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: entries }).await
+        let entries = vec![decisions::received(&self.ctx, opened, origin.clone())];
+        commit(&self.ctx, WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: entries }).await
     }
 
     async fn log_budget_exhausted(
@@ -67,51 +67,53 @@ impl LeaderHost for NodeHost {
         search: &BudgetSearch,
         refusal: Refusal,
     ) -> Refusal {
-        let usage = limits::usage::after_refusal(&self.node, &permit.claimant(), permit.charges(), search, &refusal);
-        decisions::log_refusal_with_usage(&self.node, permit.subject().verified(), origin.clone(), refusal, usage).await
+        let usage = limits::usage::after_refusal(&self.ctx, &permit.claimant(), permit.charges(), search, &refusal);
+        decisions::log_refusal_with_usage(&self.ctx, permit.subject().verified(), origin.clone(), refusal, usage).await
     }
 
     async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
-        let (node, opened) = (&self.node, permit.subject().verified());
-        let usage = || limits::usage::current(node, &permit.claimant(), permit.charges());
-        decisions::log_budget_available(node, opened, origin, permit.rule(), || self.summary(permit), usage).await
+        let (ctx, opened) = (&self.ctx, permit.subject().verified());
+        let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
+        decisions::log_budget_available(ctx, opened, origin, permit.rule(), || self.summary(permit), usage).await
     }
 
     fn former_holders(&self, intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
-        self.node.epochs.former_holders(&intent.key, intent.request_id, &*self.node.store)
+        self.ctx.past_epochs.former_holders(&intent.key, intent.request_id, &*self.ctx.store)
     }
 
     fn former_records(&self, key: &KeyName) -> Result<Vec<KeyRecord>, Refusal> {
-        let rows = self.node.store.key_epochs(key)?.into_iter().rev();
+        let rows = self.ctx.store.key_epochs(key)?.into_iter().rev();
         Ok(rows.filter(|row| matches!(row.state, EpochState::Replaced { .. })).map(|row| row.record).collect())
     }
 
     fn peers(&self) -> Vec<NodeName> {
-        self.node.peers.by_reachability()
+        self.ctx.peers.by_reachability()
     }
 
     fn is_reachable(&self, peer: &NodeName) -> bool {
-        self.node.peers.status(peer).reachable
+        self.ctx.peers.status(peer).reachable
     }
 
     fn is_syncing(&self, peer: &NodeName) -> bool {
-        self.node.peers.status(peer).syncing
+        self.ctx.peers.status(peer).syncing
     }
 
     async fn probe(&self, peers: &[NodeName]) {
         join_all(
-            peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, send_heartbeat(&self.node, peer))),
+            peers
+                .iter()
+                .map(|peer| tokio::time::timeout(timings().voter_probe, send_heartbeat(&self.ctx.heartbeat, peer))),
         )
         .await;
     }
 
     async fn request_reports(&self, peers: &[NodeName], opened: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
-        let epoch = self.node.keys.get(&opened.intent().key).map_or(0, |held| held.record.epoch.0);
+        let epoch = self.ctx.keys.get(&opened.intent().key).map_or(0, |held| held.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_out(opened.envelope())), epoch };
             let mut response =
-                self.node.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
-            self.node.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));
+                self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
+            self.ctx.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));
             Ok(messages::reports_in(peer, response))
         }))
         .await
@@ -124,23 +126,23 @@ impl LeaderHost for NodeHost {
         proposal: &Proposal,
     ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
-            let request = messages::proposal_out(&self.node, permit, proposal);
+            let request = messages::proposal_out(&self.ctx, permit, proposal);
             let response =
-                self.node.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
+                self.ctx.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
             if response
                 .as_ref()
                 .is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
             {
-                epochs::catch_up(&self.node, vec![peer.clone()], &permit.subject().intent().key).await;
+                epochs::catch_up(&self.ctx.shares, vec![peer.clone()], &permit.subject().intent().key).await;
             }
-            messages::proposal_response_in(&self.node, peer, response?)
+            messages::proposal_response_in(&self.ctx, peer, response?)
         }))
         .await
     }
 
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>) {
-        let (node, key, to) = (self.node.clone(), key.clone(), to.clone());
-        tokio::spawn(async move { deliver(&node, &key, &to, session, from.get(), bytes).await });
+        let (ctx, key, to) = (self.ctx.clone(), key.clone(), to.clone());
+        tokio::spawn(async move { deliver(&ctx, &key, &to, session, from.get(), bytes).await });
     }
 
     async fn run_session(
@@ -149,25 +151,25 @@ impl LeaderHost for NodeHost {
         start: SignInputs,
         presigned: Option<Presigned>,
     ) -> Result<SignResult, FailedSession> {
-        drive_signature(&self.node, slot, start, presigned).await
+        drive_signature(&self.ctx, slot, start, presigned).await
     }
 
     async fn deliver_result(&self, member: &NodeName, subject: &SignRequest, result: &[u8]) {
-        self.node.record_signature(&subject.intent().key, SigningRole::Leader);
-        approval::deliver_result(&self.node, member, subject.verified(), result).await;
+        self.ctx.record_signature(&subject.intent().key, SigningRole::Leader);
+        approval::deliver_result(&self.ctx, member, subject.verified(), result).await;
     }
 
     fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
-        self.node.record_signature(&subject.intent().key, SigningRole::Leader);
-        approval::broadcast_result(&self.node, to, subject.verified(), result);
+        self.ctx.record_signature(&subject.intent().key, SigningRole::Leader);
+        approval::broadcast_result(&self.ctx, to, subject.verified(), result);
     }
 
     fn begin_stage(&self, stage: &'static str) -> StageTimer {
-        StageTimer::begin(&self.node.metrics, SignSession::NAME, stage)
+        StageTimer::begin(&self.ctx.metrics, SignSession::NAME, stage)
     }
 
     fn note_adopted(&self, key: &KeyName) {
-        self.node.record_signature(key, SigningRole::Observer);
+        self.ctx.record_signature(key, SigningRole::Observer);
     }
 
     fn note_uncombinable(&self, attempt: Attempt, refusal: &Refusal) {
@@ -185,7 +187,7 @@ impl PresignHost for NodeHost {
             count: u32::try_from(params.count).unwrap_or(u32::MAX),
         };
         join_all(peers.iter().map(|peer| async move {
-            self.node
+            self.ctx
                 .peers
                 .call_with_probe(peer, |mut p| async move { p.presign(request.clone()).await })
                 .await
@@ -195,6 +197,6 @@ impl PresignHost for NodeHost {
     }
 
     async fn run_presigning(&self, slot: MarkedSlot, start: presign::PresignInputs) -> Result<(), FailedSession> {
-        drive_presigning(&self.node, slot, start).await
+        drive_presigning(&self.ctx, slot, start).await
     }
 }

@@ -1,12 +1,12 @@
 //! The vault's work for each single call. Every task records its outcome and returns the encoded response.
 
 use super::{find, lifecycle_of};
-use crate::hsm_backup;
-use crate::node::vaults::LoadedDomain;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::issue::{Card, Issuance, IssueOutcome};
+use crate::features::vault::state::LoadedDomain;
+use crate::features::vault::{self, DecryptedRow, VaultContext};
 use crate::pipeline::{Reply, RunningRequest};
-use crate::vault::issue::{Card, Issuance, IssueOutcome};
-use crate::vault::{self, DecryptedRow};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::ports::store::Write;
@@ -27,7 +27,7 @@ const SHREDDED_MAX: u32 = 1_000;
 
 /// A started call with its domain.
 pub struct Worker<'a> {
-    pub node: &'a Arc<Node>,
+    pub ctx: &'a Arc<VaultContext>,
     pub loaded: Arc<LoadedDomain>,
     pub started: ClearedPermit<TokenCall>,
     pub running: &'a RunningRequest,
@@ -36,12 +36,12 @@ pub struct Worker<'a> {
 impl Worker<'_> {
     /// Stores a card number and returns a card token for it.
     pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
-        let Self { node, loaded, started, running } = self;
+        let Self { ctx, loaded, started, running } = self;
         let response = |token: &CardToken, created| {
             let (rule, home) = self.rule_and_home();
             v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
         };
-        let issue = Issuance::prepare(node, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        let issue = Issuance::prepare(ctx, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
         issue.refusal().map_or(Ok(()), Err)?;
         let batch = |writes, outcomes: &[IssueOutcome]| {
             let (outcome, result) = match outcomes.first() {
@@ -50,9 +50,9 @@ impl Worker<'_> {
                 }
                 _ => (TokenOutcome { tokens: vec![], rows: 1, refused: 1, created: None }, None),
             };
-            running.with_permit(started.batch(writes, outcome, result, &node.boot, now()))
+            running.with_permit(started.batch(writes, outcome, result, &ctx.boot, now()))
         };
-        match issue.commit(node, batch).await?.pop().ok_or(Reason::Bug)? {
+        match issue.commit(ctx, batch).await?.pop().ok_or(Reason::Bug)? {
             IssueOutcome::Token { token, created } => Ok(response(&token, created)),
             IssueOutcome::Refused(refusal) => Err(refusal),
         }
@@ -62,7 +62,7 @@ impl Worker<'_> {
     pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
         let (token, is_counted) = (row.token.clone(), row.uses_left.is_some());
         if is_counted {
-            hsm_backup::check_backup_dir(self.node)?;
+            hsm_backup::check_backup_dir(&self.ctx.hsm_backup)?;
         }
         let pan = self.decrypt(row).await?;
         let (rule, home) = self.rule_and_home();
@@ -73,7 +73,7 @@ impl Worker<'_> {
         self.running.announce_if_approved(&message);
         if is_counted {
             // A restore must not undo the counted use.
-            hsm_backup::wait_until_saved(self.node, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&self.ctx.hsm_backup, &self.started.intent().key).await?;
         }
         Ok(Reply { message, secret: Some(vault::revealed_bytes(pan, form)) })
     }
@@ -82,12 +82,12 @@ impl Worker<'_> {
     async fn decrypt(&self, row: TokenRow) -> Result<Pan, Refusal> {
         let (rows, mut loaded) = ([row], self.loaded.clone());
         for _ in 0..2 {
-            match vault::decrypt(self.node, &loaded, &rows).await?.pop() {
+            match vault::decrypt(self.ctx, &loaded, &rows).await?.pop() {
                 Some(DecryptedRow::Pan(pan)) => return Ok(pan),
                 Some(DecryptedRow::Tampered | DecryptedRow::NoCard) | None => break,
                 Some(DecryptedRow::UnknownKey) => {
-                    self.node.vaults.invalidate(&loaded.domain);
-                    loaded = self.node.vaults.load(&loaded.domain)?;
+                    self.ctx.vaults.invalidate(&loaded.domain);
+                    loaded = self.ctx.vaults.load(&loaded.domain)?;
                 }
             }
         }
@@ -96,12 +96,12 @@ impl Worker<'_> {
 
     /// Finds the tokens of a card number.
     pub async fn search(&self, card: Card) -> Result<Vec<u8>, Refusal> {
-        let Self { node, loaded, .. } = self;
+        let Self { ctx, loaded, .. } = self;
         let key = loaded.current_index().ok_or(Reason::Tampered)?;
         // Whether or not card tokens are found, there is one HSM call, one store query and one write batch.
-        let fingerprints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
+        let fingerprints = vault::fingerprints(ctx, loaded, key, &[&card.pan]).await?;
         let fingerprint = (key.number, fingerprints.first().copied().ok_or(Reason::Hsm)?);
-        let found = node.vaults.store.tokens_of_card(&loaded.domain, fingerprint, card.subject.as_ref(), FOUND_MAX)?;
+        let found = ctx.vaults.store.tokens_of_card(&loaded.domain, fingerprint, card.subject.as_ref(), FOUND_MAX)?;
         let tokens = found.iter().map(ToString::to_string).collect();
         let (rule, home) = self.rule_and_home();
         // The stored response omits the card tokens. They may be shredded later, and a repeated intent searches again.
@@ -113,7 +113,7 @@ impl Worker<'_> {
 
     /// Returns a card token's details, without the card number.
     pub async fn show(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
-        let row = find(self.node, &self.loaded, &token)?;
+        let row = find(self.ctx, &self.loaded, &token)?;
         let (rule, home) = self.rule_and_home();
         let stored = v1::GetTokenResponse { rule, home, token: None };
         self.record(None, TokenOutcome::one(token), Some(stored.encode_to_vec())).await?;
@@ -122,7 +122,7 @@ impl Worker<'_> {
 
     /// Suspends or resumes a card token. A reveal that is not durable before the suspension is refused.
     pub async fn suspend(&self, token: CardToken, suspended: bool) -> Result<Vec<u8>, Refusal> {
-        let row = find(self.node, &self.loaded, &token)?;
+        let row = find(self.ctx, &self.loaded, &token)?;
         if row.state == StoredState::Shredded {
             return Err(Reason::TokenShredded.into());
         }
@@ -138,7 +138,7 @@ impl Worker<'_> {
 
     /// Destroys the card number behind a card token. The request also completes if it was already destroyed.
     pub async fn delete(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
-        let exists = find(self.node, &self.loaded, &token)?.state != StoredState::Shredded;
+        let exists = find(self.ctx, &self.loaded, &token)?.state != StoredState::Shredded;
         self.shred_last(exists.then_some(token).into_iter().collect(), 0).await
     }
 
@@ -147,7 +147,7 @@ impl Worker<'_> {
     pub async fn delete_subject(&self, subject: &Subject) -> Result<Vec<u8>, Refusal> {
         let mut deleted = 0;
         loop {
-            let tokens = self.node.vaults.store.tokens_of_subject(&self.loaded.domain, subject, None, SHREDDED_MAX)?;
+            let tokens = self.ctx.vaults.store.tokens_of_subject(&self.loaded.domain, subject, None, SHREDDED_MAX)?;
             if tokens.len() < SHREDDED_MAX as usize {
                 return self.shred_last(tokens, deleted).await;
             }
@@ -162,7 +162,7 @@ impl Worker<'_> {
         let (rule, home) = self.rule_and_home();
         let response = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
         self.shred(tokens, Some(response.clone())).await?;
-        vault::scrub_wal(self.node).await;
+        vault::scrub_wal(self.ctx).await;
         Ok(response)
     }
 
@@ -179,11 +179,11 @@ impl Worker<'_> {
         result: Option<Vec<u8>>,
     ) -> Result<(), Refusal> {
         let writes = write.into_iter().map(Write::Vault).collect();
-        self.running.record(self.started.batch(writes, outcome, result, &self.node.boot, now())).await
+        self.running.record(self.started.batch(writes, outcome, result, &self.ctx.boot, now())).await
     }
 
     fn rule_and_home(&self) -> (String, String) {
-        (self.started.rule().into(), self.node.name().to_string())
+        (self.started.rule().into(), self.ctx.name().to_string())
     }
 }
 

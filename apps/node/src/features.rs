@@ -1,0 +1,23 @@
+//! The node's features. Each folder holds one feature's state, requests, gossip and background work.
+//!
+//! A feature's functions take its context, such as [`kek::KekContext`]. The context has the feature's state, and a
+//! handle to each lower feature that it uses. It dereferences to the pipeline or the core. `Node::load` builds all
+//! contexts, and so lists the dependencies.
+
+pub mod activity;
+pub mod backup;
+pub mod bans;
+pub mod bundle;
+pub mod events;
+pub mod freeze;
+pub mod heartbeat;
+pub mod hsm_backup;
+pub mod kek;
+pub mod key;
+pub mod log;
+pub mod reshare;
+pub mod retirement;
+pub mod shares;
+pub mod sign;
+pub mod state_sync;
+pub mod vault;

@@ -1,0 +1,55 @@
+//! Caches the past epochs of keys whose holders have changed.
+
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::store::{EpochRow, Store};
+use tally_domain::{KeyName, Refusal, RequestId};
+
+/// The cache, by key.
+#[derive(Default)]
+pub struct PastEpochs {
+    reshared: Mutex<HashMap<KeyName, Arc<[EpochRow]>>>,
+}
+
+impl PastEpochs {
+    /// Returns a key's past epochs that were followed by different signer sets. Every signature needs this, so it is
+    /// cached.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn reshared(&self, key: &KeyName, store: &dyn Store) -> Result<Arc<[EpochRow]>, Refusal> {
+        let mut all = self.reshared.lock();
+        if let Some(rows) = all.get(key) {
+            return Ok(rows.clone());
+        }
+        let rows = store.key_epochs(key)?.into_iter().filter(|row| row.query_until().is_some()).collect();
+        Ok(all.entry(key.clone()).or_insert(rows).clone())
+    }
+
+    /// Returns the key's earlier records whose holders may have signed a request without any node of the current signer
+    /// sets.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn former_holders(
+        &self,
+        key: &KeyName,
+        request: RequestId,
+        store: &dyn Store,
+    ) -> Result<Vec<KeyRecord>, Refusal> {
+        let reshared = self.reshared(key, store)?;
+        let Some(any) = reshared.first() else { return Ok(Vec::new()) };
+        let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.reserved_id.at);
+        // An ID that a peer reported is older than its local row.
+        let first_seen =
+            if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
+        Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())
+    }
+
+    /// Invalidates the cache of [`Self::reshared`] for a key.
+    pub fn invalidate(&self, key: &KeyName) {
+        self.reshared.lock().remove(key);
+    }
+}
