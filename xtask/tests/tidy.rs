@@ -293,12 +293,31 @@ fn node_module_may_use_only_lower_layers() {
         fixture.file(&format!("node/src/{path}"), source);
         fixture.locations()
     };
-    assert_eq!(node("sign/lead.rs", "use crate::request::open;\n"), [""; 0]);
-    assert_eq!(node("request/open.rs", "\nuse crate::sign::lead;\n"), ["node/src/request/open.rs:2: [folders]"]);
-    assert_eq!(node("wire.rs", "fn f() { crate::node::now() }\n"), ["node/src/wire.rs:1: [folders]"]);
+    for allowed in [
+        "use crate::pipeline::request::open;\n",
+        "use crate::features::{bans, backup::{self, share},};\n",
+        "pub(super) fn f() { super::bans::all() }\n",
+    ] {
+        assert_eq!(node("features/sign.rs", allowed), [""; 0], "{allowed}");
+    }
+    for upward in [
+        "use crate::features::key::create;\n",
+        "use crate::features::{bans::{a, b}, key as k};\n",
+        "use crate::{clock, node::Node};\n",
+        "use crate::features;\n",
+        "use super::key;\n",
+    ] {
+        assert_eq!(node("features/sign.rs", upward), ["node/src/features/sign.rs:1: [folders]"], "{upward}");
+    }
+    assert_eq!(
+        node("pipeline/request/open.rs", "\nuse crate::features::sign::lead;\n"),
+        ["node/src/pipeline/request/open.rs:2: [folders]"]
+    );
+    assert_eq!(node("net/wire.rs", "fn f() { crate::state::now() }\n"), ["node/src/net/wire.rs:1: [folders]"]);
     assert_eq!(node("news.rs", ""), ["node/src/news.rs:1: [folders]"]);
-    assert_eq!(node("key.rs", "fn f() { node.store.commit(step) }\n"), ["node/src/key.rs:1: [door]"]);
-    assert_eq!(node("disk.rs", "fn f() { node.store.commit(step) }\n"), [""; 0]);
+    assert_eq!(node("features/news.rs", ""), ["node/src/features/news.rs:1: [folders]"]);
+    assert_eq!(node("state.rs", "fn f() { node.store.commit(step) }\n"), ["node/src/state.rs:1: [door]"]);
+    assert_eq!(node("state/disk.rs", "fn f() { node.store.commit(step) }\n"), [""; 0]);
 }
 
 #[test]

@@ -6,33 +6,44 @@ use super::lexer::Token;
 use super::purity::without_tests;
 use super::tree::SourceFile;
 
-/// The folders of `apps/node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
-const ORDER: [&str; 30] = [
+/// The folders of `apps/node/src`, which ARCHITECTURE.md describes. A folder may use those after it. A module belongs
+/// to the innermost listed folder that contains it.
+const ORDER: &[&str] = &[
     "boot",
     "testing",
-    "json_rpc",
-    "console",
     "api",
-    "activity",
-    "events",
-    "key",
-    "sign",
-    "vault",
-    "kek",
-    "peers",
-    "log",
-    "bundle",
-    "freeze",
-    "pipeline",
-    "limits",
-    "approval",
-    "request",
-    "hsm_backup",
-    "backup",
-    "disk",
+    "api/json_rpc",
+    "api/console",
+    "api/metrics_page",
+    "api/grpc",
     "node",
+    "features",
+    "features/activity",
+    "features/events",
+    "features/reshare",
+    "features/key",
+    "features/sign",
+    "features/state_sync",
+    "features/heartbeat",
+    "features/retirement",
+    "features/vault",
+    "features/kek",
+    "features/log",
+    "features/bundle",
+    "features/freeze",
+    "features/shares",
+    "features/hsm_backup",
+    "features/backup",
+    "features/bans",
+    "pipeline",
+    "pipeline/limits",
+    "pipeline/approval",
+    "pipeline/request",
+    "pipeline/state",
+    "state/disk",
+    "state",
     "net",
-    "wire",
+    "net/wire",
     "telemetry",
     "config",
     "clock",
@@ -40,11 +51,14 @@ const ORDER: [&str; 30] = [
     "timings",
 ];
 
+/// Folders whose modules must each be listed in [`ORDER`].
+const GROUPS: [&str; 2] = ["api", "features"];
+
 /// Files that belong to no folder.
 const ROOTS: [&str; 2] = ["lib", "main"];
 
 /// The module through which every write batch reaches the store.
-const WRITER: &str = "disk";
+const WRITER: &str = "state/disk";
 
 /// Checks one file of `apps/node/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
@@ -52,14 +66,15 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     if file.short_name != "node" || inner.next().as_deref() != Some("src") {
         return Vec::new();
     }
-    let folder = inner.next().unwrap_or_default().trim_end_matches(".rs").to_owned();
-    if ROOTS.contains(&folder.as_str()) {
+    let module: Vec<String> = inner.map(|part| part.trim_end_matches(".rs").to_owned()).collect();
+    let name = module.join("/");
+    if ROOTS.contains(&name.as_str()) {
         return Vec::new();
     }
     let finding = |line, rule, advice| Finding { path: file.path.clone(), line, rule, advice };
-    let Some(own) = ORDER.iter().position(|known| *known == folder) else {
+    let Some((own, folder)) = place(&module).filter(|(_, folder)| *folder == name || !GROUPS.contains(folder)) else {
         let advice = format!(
-            "`{folder}` has no place among the folders of `apps/node/`: put the file into one, or add it to `ORDER`"
+            "`{name}` has no place among the folders of `apps/node/`: put the file into one, or add it to `ORDER`"
         );
         return vec![finding(1, "folders", advice)];
     };
@@ -67,10 +82,10 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let rest = tokens.get(at..).unwrap_or_default();
-        if let Some(used) = used(rest).and_then(|name| ORDER.iter().position(|known| *known == name))
-            && let Some(name) = ORDER.get(used)
-            && used < own
-        {
+        let continues_path = matches!(tokens.get(..at), Some([.., a, b]) if a.text == ":" && b.text == ":");
+        let begins_path = matches!(token.text.as_str(), "crate" | "super") && !continues_path;
+        let used = if begins_path { paths(rest, &module) } else { Vec::new() };
+        for (_, name) in used.iter().filter_map(|path| place(path)).filter(|(used, _)| *used < own) {
             let advice =
                 format!("`{folder}` is below `{name}` and must not use it: move what it needs down, or this file up");
             findings.push(finding(token.line, "folders", advice));
@@ -84,12 +99,41 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     findings
 }
 
-/// The folder that `crate::folder` names.
-fn used(tokens: &[Token]) -> Option<&str> {
-    match tokens {
-        [root, a, b, name, ..] if root.text == "crate" && a.text == ":" && b.text == ":" => Some(&name.text),
-        _ => None,
+/// The folder that contains a module or an item, and its position in [`ORDER`].
+fn place(path: &[String]) -> Option<(usize, &'static str)> {
+    let path = path.join("/") + "/";
+    let containing = ORDER.iter().copied().enumerate().filter(|(_, folder)| path.starts_with(&format!("{folder}/")));
+    containing.max_by_key(|(_, folder)| folder.len())
+}
+
+/// Resolves the path or the `use` tree at the start of `tokens`, which occur in `module`, to absolute paths.
+fn paths(tokens: &[Token], module: &[String]) -> Vec<Vec<String>> {
+    let (mut found, mut prefixes, mut path) = (Vec::new(), Vec::new(), module.to_vec());
+    let mut previous = "";
+    for token in tokens {
+        match (previous, token.text.as_str()) {
+            // A visibility, such as `pub(super)`.
+            ("crate" | "super", ")") => return Vec::new(),
+            (_, "crate") => path.clear(),
+            (_, "super") => drop(path.pop()),
+            (_, ":") => {}
+            (":", "{") => prefixes.push(path.clone()),
+            (_, end @ ("," | "}")) => {
+                if !matches!(previous, "," | "}") {
+                    found.push(path);
+                }
+                let prefix = if end == "}" { prefixes.pop() } else { prefixes.last().cloned() };
+                let Some(prefix) = prefix.filter(|_| !prefixes.is_empty()) else { return found };
+                path = prefix;
+            }
+            (":" | "{" | ",", segment) => path.push(segment.to_owned()),
+            _ if prefixes.is_empty() => break,
+            _ => {}
+        }
+        previous = &token.text;
     }
+    found.push(path);
+    found
 }
 
 /// Whether `tokens` starts with `store.commit`.
