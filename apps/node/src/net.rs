@@ -11,12 +11,14 @@ mod dial;
 pub mod expiry;
 pub mod forwarded_caller;
 pub mod gate;
+pub mod http;
 pub mod links;
 pub mod load;
 pub mod owner;
 pub mod relay;
 pub mod tls;
 pub mod typed_errors;
+pub mod wire;
 
 /// Completes when the node receives a signal to stop.
 pub async fn stop_signal() {

@@ -1,16 +1,16 @@
 //! Exposes this crate's private decoders to the fuzz targets.
 
-use crate::api::parse_cursor;
-use crate::json_rpc::{Body, Call, Item, response};
+use crate::api::grpc::parse_cursor;
+use crate::api::json_rpc::{Body, Call, Item, response};
+use crate::features::vault;
 use crate::net::caller::Caller;
-use crate::vault;
 use serde_json::Value;
 use std::time::Duration;
 use tally_chains::TransactionRequest;
+use tally_domain::ports::store::tokens::SealedCard;
 use tally_domain::roster::Roster;
 use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{ClientId, NodeName};
-use tally_ports::store::tokens::SealedCard;
 use tally_tokenization::Pan;
 
 /// The result of parsing one call of a JSON-RPC body, before any signing.

@@ -2,26 +2,28 @@
 
 mod host;
 
-use crate::api::earliest_expiries;
-use crate::backup;
+use crate::api::grpc::{self, earliest_expiries};
+use crate::features::shares::{KeyHealth, count_by_health};
+use crate::features::{backup, sign};
+use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
 use crate::node::Node;
-use crate::peers::shares::{KeyHealth, count_by_health};
-use crate::sign;
 use crate::telemetry::metrics::names;
-use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use std::convert::Infallible;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_ports::hsm::HsmStatus;
+use tally_domain::ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
-/// Maximum concurrent collectors. Normally there is one, or two during a changeover.
-const CONNECTIONS_MAX: usize = 8;
+/// Normally there is one collector, or two during a changeover.
+const LIMITS: ListenerLimits =
+    ListenerLimits { connections_max: 8, when_full: WhenFull::CloseNew, error_pause: Duration::from_millis(50) };
 
 /// Maximum lifetime of a connection. It is closed after one response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,51 +47,28 @@ pub async fn serve(node: Arc<Node>, listener: TcpListener) {
     let hosts = host::allowed_names(&node);
     let page = Arc::new(MetricsPage { sinks: Default::default(), node, hosts, hsm_status: Mutex::default() });
     page.init();
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let Ok((tcp, _)) = listener.accept().await else {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            continue;
-        };
-        // Close the connection if the limit is reached.
-        let Ok(permit) = slots.clone().try_acquire_owned() else { continue };
-        let page = page.clone();
-        tokio::spawn(async move {
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(page, tcp)).await;
-            drop(permit);
-        });
-    }
+    // `get` would also serve HEAD, and answer other methods with 405 instead of 404.
+    let router: Router = Router::new().route("/metrics", any(scrape)).with_state(page);
+    accept(listener, LIMITS, move |stream| connection(router.clone(), stream)).await;
 }
 
-async fn serve_connection(page: Arc<MetricsPage>, tcp: TcpStream) {
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let page = page.clone();
-        async move { Ok::<_, Infallible>(page.respond(&request).await) }
-    });
-    let mut http = hyper::server::conn::http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(CONNECTION_TIMEOUT).keep_alive(false);
-    // A collector that hangs up asks again.
-    let _ = http.serve_connection(TokioIo::new(tcp), service).await;
+async fn connection(router: Router, stream: TcpStream) {
+    let serving = serve_connection("metrics", stream, router, CONNECTION_TIMEOUT, |http| http.keep_alive(false));
+    let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await;
+}
+
+async fn scrape(State(page): State<Arc<MetricsPage>>, request: Request) -> Response {
+    if request.method() != Method::GET {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    if !host::is_allowed(&request, &page.hosts) {
+        return (StatusCode::MISDIRECTED_REQUEST, Body::from(host::UNKNOWN_HOST)).into_response();
+    }
+    page.update().await;
+    ([(header::CONTENT_TYPE, OPENMETRICS_TYPE)], page.node.metrics.render()).into_response()
 }
 
 impl MetricsPage {
-    async fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-        let mut response = Response::new(Full::default());
-        if request.method() != Method::GET || request.uri().path() != "/metrics" {
-            *response.status_mut() = StatusCode::NOT_FOUND;
-            return response;
-        }
-        if !host::is_allowed(request, &self.hosts) {
-            *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
-            *response.body_mut() = Full::from(host::UNKNOWN_HOST);
-            return response;
-        }
-        self.update().await;
-        *response.body_mut() = Full::from(self.node.metrics.render());
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(OPENMETRICS_TYPE));
-        response
-    }
-
     /// Sets the constant metrics, and creates series before their first event.
     fn init(&self) {
         let metrics = &self.node.metrics;
@@ -117,12 +96,12 @@ impl MetricsPage {
 
     /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
     fn update_sinks(&self) {
-        let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
+        let (sinks, metrics) = (grpc::sinks(&self.node), &self.node.metrics);
         let mut exported = self.sinks.lock();
         exported.extend(sinks.iter().map(|sink| sink.name.clone()));
         for name in exported.iter() {
             let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();
-            let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::node::now().0.saturating_sub(sink.oldest_ms) };
+            let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::clock::now().0.saturating_sub(sink.oldest_ms) };
             metrics.set(&names::SINK_BEHIND, &[name], u64_value(sink.behind_leaves));
             metrics.set(&names::SINK_LAG, &[name], seconds(age_ms));
             metrics.set(&names::SINK_PAUSED, &[name], flag(sink.paused));
@@ -137,9 +116,9 @@ impl MetricsPage {
         set(&names::CALLS_PENDING, usize_value(calls));
         set(&names::CALLS_QUEUED, usize_value(queued));
         set(&names::CALLS_LIMIT, usize_value(node.load.concurrency_limit()));
-        set(&names::SESSIONS, usize_value(node.sessions.count()));
-        set(&names::REQUESTS, usize_value(node.inflight.count()));
-        set(&names::LAST_SIGNATURE, node.last_signed.latest().map_or(0.0, |at| seconds(at.0)));
+        set(&names::SESSIONS, usize_value(node.sign.sessions().count()));
+        set(&names::REQUESTS, usize_value(node.inflight().count()));
+        set(&names::LAST_SIGNATURE, node.last_signed().latest().map_or(0.0, |at| seconds(at.0)));
         set(&names::KEYS, usize_value(node.keys.all().len() + node.hsm_keys.all().len()));
         set(&names::BANS, usize_value(node.bans.all().len()));
         set(&names::FREEZES, usize_value(node.freezes.ledger().in_force().count()));
@@ -162,7 +141,7 @@ impl MetricsPage {
             set(&names::PENDING_APPROVAL, usize_value(waiting.len()));
         }
         // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
-        let interrupted = sign::pending_checks::interrupted(node);
+        let interrupted = sign::pending_checks::interrupted(&node.sign);
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
@@ -180,7 +159,7 @@ impl MetricsPage {
     }
 
     fn update_pool(&self) {
-        let (metrics, stocks) = (&self.node.metrics, self.node.presignatures.levels());
+        let (metrics, stocks) = (&self.node.metrics, self.node.sign.presignatures().levels());
         let sum = |part: fn(&PoolLevel) -> usize| usize_value(stocks.values().map(part).sum());
         metrics.set(&names::PRESIGNATURES, &["node"], sum(|stock| stock.ready));
         metrics.set(&names::PRESIGNATURES, &["peer"], sum(|stock| stock.for_peers));
@@ -188,7 +167,7 @@ impl MetricsPage {
     }
 
     fn update_shares(&self) {
-        let (keys, lost) = count_by_health(&self.node);
+        let (keys, lost) = count_by_health(&self.node.shares);
         for health in KeyHealth::ALL {
             let count = keys.get(&health).copied().unwrap_or_default();
             self.node.metrics.set(&names::KEYS_BY_SIGNERS, &[health.as_str()], usize_value(count));
@@ -200,11 +179,16 @@ impl MetricsPage {
     }
 
     fn update_backups(&self) {
-        let backups = backup::status::report(&self.node, |_| true);
+        let backups = backup::status::report(&self.node.backup, |_| true);
         let set = |metric, value: f64| self.node.metrics.set(metric, &[], value);
         set(&names::BACKUPS_NEEDED, u64_value(backups.item_count));
         set(&names::BACKUPS_MISSING, u64_value(backups.missing_count));
-        let lag = self.node.backups.target().map(|_| self.node.hsm_backups.lag_ms(self.node.started_at));
+        let lag = self
+            .node
+            .backup
+            .backups()
+            .target()
+            .map(|_| self.node.hsm_backup.hsm_backups().lag_ms(self.node.started_at));
         set(&names::HSM_BACKUP_LAG, seconds(lag.unwrap_or(0)));
         set(&names::BACKUPS_OLD, u64_value(backups.old_count));
         set(&names::BACKUP_FAULTS, usize_value(backups.faults.len()));

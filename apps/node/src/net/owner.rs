@@ -7,16 +7,15 @@
 
 use crate::clock::now;
 use crate::net::caller::Caller;
-use crate::net::forwarded_caller;
-use crate::net::links;
 use crate::net::tls::Tls;
-use crate::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::net::wire::write_batch::{BatchGroup, PreparedBatch};
+use crate::net::{forwarded_caller, links};
 use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tally_domain::Digest;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::roster::{Roster, RosterNode};
-use tally_ports::store::WriteBatch;
 use tally_proto::v1;
 use tally_proto::v1::replica_service_client::ReplicaServiceClient;
 use tally_replica::JournalKey;

@@ -2,10 +2,11 @@
 //! certificate authenticates the key record, and the record authenticates the share.
 
 use super::{RestoreContext, RestoreReport, create_sealing_key};
-use crate::disk::commit;
-use crate::node::backups::StoredBackup;
-use crate::node::keys::ShareError;
-use crate::node::{Node, now};
+use crate::clock::now;
+use crate::features::backup::state::StoredBackup;
+use crate::node::Node;
+use crate::state::disk::commit;
+use crate::state::keys::ShareError;
 use anyhow::{Context as _, bail, ensure};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -13,10 +14,10 @@ use tally_audit::EventBody;
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
+use tally_domain::ports::hsm::SealingKeyId;
+use tally_domain::ports::store::{EpochWrite, Write, WriteBatch};
 use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
-use tally_ports::hsm::SealingKeyId;
-use tally_ports::store::{EpochWrite, Write, WriteBatch};
 use tally_recovery::{Decryptor as _, Kind, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.

@@ -1,0 +1,232 @@
+//! The console's HTTP layer: access checks, size and concurrency limits, and security headers.
+
+use super::files::file;
+use super::response::{ApiError, ApiResult, parse_body};
+use super::sessions::{self, ConsoleUser, SESSION_MS};
+use super::{Console, call, webauthn};
+use crate::clock::now;
+use crate::net::deadline;
+use crate::node::Node;
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{FromRequest, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::Reason;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+/// Maximum body size for anonymous and for logged-in users. The latter fits the largest bundle twice, to allow for
+/// escaping.
+const ANONYMOUS_MAX_BYTES: usize = 16 * 1024;
+const BODY_MAX_BYTES: usize = 4 * 1024 * 1024;
+
+/// Timeout for reading a body, long enough to upload a bundle from a phone.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Limits concurrent calls by logged-in users. One browser page makes one or two.
+static CALLS: Semaphore = Semaphore::const_new(16);
+
+/// Security headers for every response. They allow only the console's own scripts and styles, and forbid framing and
+/// parsing strings as HTML.
+const SECURITY_HEADERS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("cache-control", "no-store"),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+];
+
+/// This console's identity as browsers see it.
+#[derive(Clone)]
+pub struct Site {
+    /// Its origin.
+    pub origin: String,
+    /// The WebAuthn relying party ID: the domain that passkeys are bound to.
+    pub rp_id: String,
+}
+
+impl Site {
+    fn is_secure(&self) -> bool {
+        self.origin.starts_with("https:")
+    }
+
+    /// The session cookie up to its value. Browsers share cookies between the ports of a host, and not all accept
+    /// `Secure` from localhost.
+    fn cookie_prefix(&self, node: &Node) -> String {
+        format!("{}tally-{}=", if self.is_secure() { "__Host-" } else { "" }, node.name())
+    }
+
+    fn session_cookie(&self, node: &Node, token: &str) -> String {
+        let (prefix, secure) = (self.cookie_prefix(node), if self.is_secure() { "; Secure" } else { "" });
+        format!("{prefix}{token}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", SESSION_MS / 1_000)
+    }
+}
+
+/// The console's routes. They match any method, because [`ApiCall`] answers a wrong one with 403, not 405.
+pub fn router(console: Arc<Console>) -> Router {
+    Router::new()
+        .route("/api/hello", any(hello))
+        .route("/api/enrol", any(enrol))
+        .route("/api/trial", any(trial))
+        .route("/api/login", any(log_in))
+        // A wildcard does not match an empty name.
+        .route("/api/", any(authenticated_call))
+        .route("/api/{*name}", any(authenticated_call))
+        .fallback(static_file)
+        .layer(from_fn_with_state(console.clone(), check_host))
+        .with_state(console)
+}
+
+/// Runs before every handler, and attaches the [`Site`] to the request.
+async fn check_host(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
+    let site = match site(&console.node, header_value(request.headers(), "host")) {
+        Ok(site) => site,
+        Err(advice) => return plain(StatusCode::MISDIRECTED_REQUEST, advice),
+    };
+    request.extensions_mut().insert(site);
+    next.run(request).await
+}
+
+/// An API request that has passed the origin check, and whose body has been read within the limits.
+struct ApiCall {
+    console: Arc<Console>,
+    site: Site,
+    user: Option<ConsoleUser>,
+    body: Bytes,
+}
+
+impl FromRequest<Arc<Console>> for ApiCall {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
+        let (mut head, body) = request.into_parts();
+        let site = head.extensions.remove::<Site>();
+        let Some(site) = site.filter(|site| is_same_origin_post(site, &head.method, &head.headers)) else {
+            let advice = "this endpoint serves only this node's console; programs must use gRPC";
+            return Err(plain(StatusCode::FORBIDDEN, advice.into()));
+        };
+        let user = session_user(console, &site, &head.headers);
+        let body = read_body(body, user.is_some()).await.map_err(|error| json(Err(error)))?;
+        Ok(Self { console: console.clone(), site, user, body })
+    }
+}
+
+/// Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
+fn is_same_origin_post(site: &Site, method: &Method, headers: &HeaderMap) -> bool {
+    method == Method::POST
+        && header_value(headers, "sec-fetch-site") == "same-origin"
+        && header_value(headers, "origin") == site.origin
+        && header_value(headers, "content-type") == "application/json"
+}
+
+fn session_user(console: &Console, site: &Site, headers: &HeaderMap) -> Option<ConsoleUser> {
+    let prefix = site.cookie_prefix(&console.node);
+    let token = header_value(headers, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&prefix))?;
+    // Automatic background requests do not keep a session alive.
+    let is_active = header_value(headers, "tally-idle").is_empty();
+    console.sessions.user(token, console.node.bundle(), now(), is_active)
+}
+
+async fn read_body(body: Body, is_logged_in: bool) -> Result<Bytes, ApiError> {
+    let max_bytes = if is_logged_in { BODY_MAX_BYTES } else { ANONYMOUS_MAX_BYTES };
+    match timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
+        Ok(Ok(body)) => Ok(body),
+        _ if is_logged_in => Err(Reason::Oversized.into()),
+        _ => Err(ApiError::LoggedOut),
+    }
+}
+
+async fn static_file(method: Method, uri: Uri) -> Response {
+    match file(uri.path()).filter(|_| matches!(method, Method::GET | Method::HEAD)) {
+        Some((kind, content)) => reply(StatusCode::OK, kind, content),
+        None => plain(StatusCode::NOT_FOUND, "there is no such page".into()),
+    }
+}
+
+async fn hello(ApiCall { console, site, user, .. }: ApiCall) -> Response {
+    json(Ok(sessions::hello(&console, &site, user.as_ref())))
+}
+
+async fn enrol(ApiCall { site, body, .. }: ApiCall) -> Response {
+    json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new)))
+}
+
+async fn trial(ApiCall { console, site, body, .. }: ApiCall) -> Response {
+    json(parse_body(&body).and_then(|params| webauthn::trial(&console.node, &site, &params)))
+}
+
+async fn log_in(ApiCall { console, site, body, .. }: ApiCall) -> Response {
+    let node = &console.node;
+    match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now())) {
+        Ok(token) => {
+            let cookie = HeaderValue::from_str(&site.session_cookie(node, &token));
+            let mut response = json(Ok(serde_json::json!({})));
+            response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
+            response
+        }
+        Err(error) => json(Err(error)),
+    }
+}
+
+async fn authenticated_call(uri: Uri, ApiCall { console, user, body, .. }: ApiCall) -> Response {
+    let Some(user) = user else { return json(Err(ApiError::LoggedOut)) };
+    let Ok(slot) = CALLS.try_acquire() else { return json(Err(Reason::Overloaded.into())) };
+    // axum's `Path` would percent-decode the name, which would give each call many spellings.
+    let name = uri.path().strip_prefix("/api/").unwrap_or_default().to_owned();
+    // Run in a separate task, so that a browser disconnect does not interrupt the call.
+    let work = async move { call(&console, user, &name, &body).await };
+    let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
+    json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
+}
+
+/// Returns the console identity for a `Host` header, or a message for the visitor. Other names are never served,
+/// because a site could point its own name at this machine (DNS rebinding).
+fn site(node: &Node, host: &str) -> Result<Site, String> {
+    let bundle = node.bundle();
+    if let Some(party) = bundle.console().map(|console| &console.party)
+        && let Some(origin) = party.consoles.get(node.name())
+    {
+        let host_matches = origin.split_once("://").is_some_and(|(_, own)| own == host);
+        let site = host_matches.then(|| Site { origin: origin.clone(), rp_id: party.id.clone() });
+        return site.ok_or_else(|| format!("the console of {} is at {origin}", node.name()));
+    }
+    let name = host.split(':').next().unwrap_or_default();
+    let is_within = |parent: &str| name.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let rp_id = node.config.console.as_ref().and_then(|console| console.rp_id.clone()).filter(|id| is_within(id));
+    let origin = format!("{}://{host}", if is_within("localhost") { "http" } else { "https" });
+    rp_id.map(|rp_id| Site { origin, rp_id }).ok_or_else(|| {
+        format!(
+            "console.toml of the active bundle does not list {} under [pages]; until it does, set `rp_id` under \
+             [console] so that users can create passkeys",
+            node.name()
+        )
+    })
+}
+
+fn header_value<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+fn json(result: ApiResult) -> Response {
+    let (status, body) = result.map_or_else(|error| error.to_http(), |value| (StatusCode::OK, value));
+    reply(status, "application/json", body.to_string())
+}
+
+fn plain(status: StatusCode, text: String) -> Response {
+    reply(status, "text/plain; charset=utf-8", text)
+}
+
+fn reply(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> Response {
+    let body: Body = body.into();
+    (status, SECURITY_HEADERS, [(header::CONTENT_TYPE, kind)], body).into_response()
+}

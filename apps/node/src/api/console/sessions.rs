@@ -1,0 +1,231 @@
+//! Console login sessions. They exist only in memory, and are valid only while their passkey is in the active bundle.
+
+use super::Console;
+use super::http::Site;
+use super::response::{ApiError, to_base64};
+use super::webauthn::{PasskeyResponse, trial_key};
+use crate::clock::now;
+use crate::randomness::fresh_rng;
+use aws_lc_rs::hmac;
+use parking_lot::{Mutex, MutexGuard};
+use rand::Rng as _;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::sync::Arc;
+use tally_domain::dsse::pae;
+use tally_domain::passkey::BadAssertion;
+use tally_domain::{ApproverName, Digest, NodeName, Reason, UnixMillis};
+use tally_policy::{Bundle, Screen, UserAccess};
+use zeroize::Zeroizing;
+
+/// DSSE payload type of a login, whose payload is a challenge from this node. Its signature is valid for no other
+/// purpose.
+const LOGIN_TYPE: &str = "application/vnd.tally.login.v1+text";
+
+/// A session lasts a working day, and ends after half an hour of inactivity.
+pub const SESSION_MS: u64 = 8 * 60 * 60 * 1_000;
+const IDLE_MS: u64 = 30 * 60 * 1_000;
+
+/// How long a challenge may be answered: time to fetch a key from a drawer.
+const CHALLENGE_MS: u64 = 5 * 60 * 1_000;
+
+/// Maximum sessions per user. A further login ends the oldest.
+const SESSIONS_MAX: usize = 8;
+
+/// Maximum logins per user within a challenge's lifetime. Each one is kept in memory.
+const LOGINS_MAX: usize = 64;
+
+/// The sessions of a node.
+pub struct Sessions {
+    /// Authenticates the challenges issued since this start, so that anonymous visitors create no server-side state.
+    key: hmac::Key,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Open sessions, keyed by the hash of the session token.
+    open: HashMap<Digest, Session>,
+    /// Used challenges, each with its user and issue time.
+    used_challenges: HashMap<String, (ApproverName, UnixMillis)>,
+}
+
+struct Session {
+    user_name: ApproverName,
+    passkey: Digest,
+    started_at: UnixMillis,
+    last_active: UnixMillis,
+}
+
+/// A logged-in console user, with the bundle that was active when the call arrived.
+pub struct ConsoleUser {
+    /// The user's name.
+    pub user_name: ApproverName,
+    /// The user's read permissions.
+    pub access: UserAccess,
+    /// The bundle.
+    pub bundle: Arc<Bundle>,
+    session: Digest,
+    passkey: Digest,
+}
+
+/// A log-in.
+#[derive(Deserialize)]
+pub struct Login {
+    challenge: String,
+    touch: PasskeyResponse,
+}
+
+impl ConsoleUser {
+    /// Fails if the user may not open this screen.
+    pub fn check_access(&self, screen: Screen) -> Result<(), ApiError> {
+        if self.access.can_open(screen) { Ok(()) } else { Err(Reason::Acl.into()) }
+    }
+}
+
+fn random() -> Zeroizing<[u8; 32]> {
+    let mut bytes = Zeroizing::new([0; 32]);
+    fresh_rng().fill_bytes(bytes.as_mut_slice());
+    bytes
+}
+
+impl Session {
+    fn is_live(&self, at: UnixMillis) -> bool {
+        at < self.started_at.plus(SESSION_MS) && at < self.last_active.plus(IDLE_MS)
+    }
+}
+
+impl Sessions {
+    pub fn new() -> Self {
+        Self { key: hmac::Key::new(hmac::HMAC_SHA256, random().as_slice()), state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    fn challenge(&self, at: UnixMillis) -> String {
+        let body = format!("{}.{}", at.0, to_base64(random().as_slice()));
+        format!("{body}.{}", hex::encode(hmac::sign(&self.key, body.as_bytes())))
+    }
+
+    /// Returns a challenge's issue time, if this node issued it since it started.
+    fn issued_at(&self, challenge: &str) -> Option<UnixMillis> {
+        let (body, mac) = challenge.rsplit_once('.')?;
+        let mac = hex::decode(mac).ok().filter(|bytes| hex::encode(bytes) == mac)?;
+        hmac::verify(&self.key, body.as_bytes(), &mac).ok()?;
+        body.split('.').next()?.parse().ok().map(UnixMillis)
+    }
+
+    /// Logs in the holder of a passkey at this node's own console. Returns the session token.
+    pub fn log_in(
+        &self,
+        bundle: &Bundle,
+        node: &NodeName,
+        login: Login,
+        at: UnixMillis,
+    ) -> Result<Zeroizing<String>, ApiError> {
+        let issued_at = self
+            .issued_at(&login.challenge)
+            .filter(|issued_at| at < issued_at.plus(CHALLENGE_MS))
+            .ok_or(Reason::Expired)?;
+        let enrolled = login.touch.passkey(bundle)?;
+        let assertion = login.touch.assertions(enrolled).pop().ok_or(ApiError::Passkey(BadAssertion::Form))?;
+        let signed = Digest::of(&pae(LOGIN_TYPE, login.challenge.as_bytes()));
+        if enrolled.passkey.check(signed.as_bytes(), &assertion).map_err(ApiError::Passkey)? != node {
+            return Err(ApiError::Passkey(BadAssertion::Origin));
+        }
+        let (user_name, mut state) = (enrolled.user.clone(), self.state());
+        state.used_challenges.retain(|_, (_, issued_at)| at < issued_at.plus(CHALLENGE_MS));
+        if state.used_challenges.values().filter(|(by, _)| *by == user_name).count() >= LOGINS_MAX {
+            return Err(Reason::Overloaded.into());
+        }
+        if state.used_challenges.insert(login.challenge, (user_name.clone(), issued_at)).is_some() {
+            return Err(Reason::Expired.into());
+        }
+        state.open.retain(|_, session| session.is_live(at));
+        let mut own: Vec<_> =
+            state.open.iter().filter(|(_, s)| s.user_name == user_name).map(|(id, s)| (s.started_at, *id)).collect();
+        own.sort_unstable();
+        own.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
+        let token = Zeroizing::new(to_base64(random().as_slice()));
+        tracing::info!(person = %user_name, "a user logged in to the console");
+        let session =
+            Session { user_name, passkey: enrolled.passkey.key.fingerprint(), started_at: at, last_active: at };
+        state.open.insert(Digest::of(token.as_bytes()), session);
+        Ok(token)
+    }
+
+    /// Returns the user of a session token, if the session is live and its passkey is still in the bundle.
+    pub fn user(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<ConsoleUser> {
+        let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
+        let session = state.open.get_mut(&id).filter(|session| session.is_live(at))?;
+        let mut own = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
+        own.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
+        session.last_active = if is_active { at } else { session.last_active };
+        let (user_name, passkey) = (session.user_name.clone(), session.passkey);
+        Some(ConsoleUser { access: bundle.user_access(&user_name), user_name, bundle, session: id, passkey })
+    }
+
+    /// Logs out.
+    pub fn log_out(&self, user: &ConsoleUser) {
+        self.state().open.remove(&user.session);
+    }
+}
+
+/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
+/// keys.
+pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Value {
+    let (node, bundle) = (&console.node, console.node.bundle());
+    let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);
+    let on_trial = || passkeys().filter(|enrolled| trial_key(node, enrolled).is_some());
+    let me = user.map(|ConsoleUser { user_name, access, passkey, .. }| {
+        let own = passkeys().filter(|enrolled| enrolled.user == *user_name);
+        let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
+        let party = bundle.console().map(|console| &console.party);
+        json!({
+            "person": user_name,
+            "passkeys": own.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
+            "trial": on_trial().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
+            "clients": clients.map(|client| json!({ "id": client.id, "tenant": client.tenant })).collect::<Vec<_>>(),
+            "admin": access.admin, "rules": access.can_open(Screen::Rules), "nodes": access.can_open(Screen::Nodes),
+            "pages": party.map(|party| &party.consoles), "pages_needed": party.map(|party| party.consoles_needed),
+        })
+    });
+    json!({
+        "cluster": node.boot.cluster, "node": node.name(), "rp_id": site.rp_id, "time": now().0,
+        "challenge": console.sessions.challenge(now()), "trial": on_trial().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
+        "me": me,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_expires_after_30_idle_minutes_or_8_hours_in_total() {
+        let minutes = |n: u64| UnixMillis(n * 60_000);
+        let session = |active| Session {
+            user_name: "alice".parse().unwrap(),
+            passkey: Digest([0; 32]),
+            started_at: minutes(0),
+            last_active: minutes(active),
+        };
+        assert!(session(0).is_live(minutes(29)) && !session(0).is_live(minutes(30)));
+        assert!(session(470).is_live(minutes(479)) && !session(470).is_live(minutes(480)));
+    }
+
+    #[test]
+    fn only_own_challenges_in_canonical_form_are_accepted() {
+        let (sessions, at) = (Sessions::new(), UnixMillis(7));
+        let challenge = sessions.challenge(at);
+        assert_eq!(sessions.issued_at(&challenge), Some(at));
+        let (body, mac) = challenge.rsplit_once('.').unwrap();
+        for other in [format!("9{challenge}"), format!("{body}.{}", mac.to_uppercase()), Sessions::new().challenge(at)]
+        {
+            assert_eq!(sessions.issued_at(&other), None);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the use case; nothing more.
+
+mod activity;
+mod approval;
+mod audit;
+mod bans;
+mod certificates;
+mod clients;
+mod content;
+mod events;
+mod freeze;
+pub mod health;
+mod limits;
+mod load;
+mod peer;
+mod policy;
+mod replica;
+mod requests;
+mod serve;
+mod service;
+mod signatures;
+mod token;
+mod visibility;
+mod watch;
+mod wrap;
+
+pub use activity::service as activity;
+pub use approval::service as approval;
+pub use audit::service as audit;
+pub use certificates::earliest_expiries;
+pub use clients::{full_status, key, node, signing};
+pub use content::service as content;
+pub use events::sinks;
+pub use freeze::service as freeze;
+pub use limits::service as limits;
+pub use peer::service as peer;
+pub use policy::service as policy;
+pub use replica::service as replica;
+pub use token::service as token;
+#[cfg(feature = "testing")]
+pub use watch::parse_cursor;
+pub use wrap::service as wrap;
+
+use crate::net::caller;
+use crate::net::wire::reply;
+use crate::node::Node;
+use tally_domain::key::KeyState;
+use tally_domain::roster::RosterClient;
+use tally_domain::{KeyName, Reason, Refusal, Tenant};
+use tonic::{Request, Status};
+
+/// Full names, for health checks of one service.
+pub const SERVICE_NAMES: [&str; 14] = [
+    "tally.v1.SigningService",
+    "tally.v1.ContentService",
+    "tally.v1.ApprovalService",
+    "tally.v1.ActivityService",
+    "tally.v1.KeyService",
+    "tally.v1.KeyWrapService",
+    "tally.v1.TokenService",
+    "tally.v1.FreezeService",
+    "tally.v1.PolicyService",
+    "tally.v1.LimitService",
+    "tally.v1.AuditService",
+    "tally.v1.NodeService",
+    "tally.v1.PeerService",
+    "tally.v1.ReplicaService",
+];
+
+/// Looks up the calling client in the roster of the active bundle.
+fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> {
+    caller::client(request, node.bundle().roster()).cloned().map_err(|r| reply::status(&r))
+}
+
+/// The state that is shown for an active key that a freeze covers.
+const FROZEN: &str = "frozen";
+
+/// Whether an active key is shown as frozen.
+fn is_frozen(node: &Node, key: &KeyName, state: &str) -> bool {
+    state == KeyState::Active.as_str() && node.freezes.ledger().check(key).is_err()
+}
+
+/// Refuses a client that asks about another tenant.
+fn check_same_tenant(client: &RosterClient, tenant: &Tenant) -> Result<(), Status> {
+    if client.tenant == *tenant { Ok(()) } else { Err(refused(Reason::Acl)) }
+}
+
+fn refused(reason: Reason) -> Status {
+    reply::status(&Refusal::new(reason))
+}

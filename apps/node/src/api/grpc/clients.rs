@@ -1,0 +1,422 @@
+//! Client RPCs for signing, keys and node status.
+
+use super::serve::{RunMode, retrying, serve, span};
+use super::service::service;
+use super::visibility::{Visibility, visibility};
+use super::{
+    FROZEN, bans, certificates, check_same_tenant, client, is_frozen, load, refused, requests, signatures, watch,
+};
+use crate::clock::now;
+use crate::features::shares::key_signers;
+use crate::features::{backup, key, reshare, retirement};
+use crate::net::caller::Caller;
+use crate::net::wire;
+use crate::net::wire::reply::status;
+use crate::node::Node;
+use crate::pipeline::Call;
+use crate::pipeline::approval::{self, cancel};
+use crate::state::hsm_keys::HsmKeyEntry;
+use prost::Message as _;
+use std::sync::Arc;
+use tally_chains::Wallet;
+use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyRetirement;
+use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant};
+use tally_proto::v1;
+use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
+use tally_proto::v1::node_service_server::{NodeService, NodeServiceServer};
+use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServer};
+use tonic::{Request, Response, Status};
+
+/// One node's services for clients.
+pub struct ClientApi(Arc<Node>);
+
+/// `SigningService`.
+pub fn signing(node: Arc<Node>, limit: usize) -> SigningServiceServer<ClientApi> {
+    SigningServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
+}
+
+/// `KeyService`.
+pub fn key(node: Arc<Node>, limit: usize) -> KeyServiceServer<ClientApi> {
+    KeyServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
+}
+
+/// `NodeService`.
+pub fn node(node: Arc<Node>, limit: usize) -> NodeServiceServer<ClientApi> {
+    NodeServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
+}
+
+service!(SigningService for ClientApi {
+    sign(v1::SignRequest) -> v1::SignResponse;
+    batch_sign(tonic::Streaming<v1::BatchSignRequest>) -> signatures::ResponseStream;
+    watch_requests(v1::WatchRequestsRequest) -> watch::RequestStream;
+    get_request(v1::GetRequestRequest) -> v1::GetRequestResponse;
+    cancel_request(v1::CancelRequestRequest) -> v1::CancelRequestResponse;
+    list_requests(v1::ListRequestsRequest) -> v1::ListRequestsResponse;
+} with {
+    type BatchSignStream = signatures::ResponseStream;
+    type WatchRequestsStream = watch::RequestStream;
+});
+
+impl ClientApi {
+    async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
+        let caller = client(&self.0, &request)?.id;
+        signatures::sign_one(&self.0, caller, request.into_inner().intent).await.map(Response::new)
+    }
+
+    async fn batch_sign(
+        &self,
+        request: Request<tonic::Streaming<v1::BatchSignRequest>>,
+    ) -> Result<Response<signatures::ResponseStream>, Status> {
+        let caller = caller_of(&self.0, &request)?;
+        Ok(Response::new(signatures::sign_stream(self.0.clone(), caller, request.into_inner())))
+    }
+
+    async fn watch_requests(
+        &self,
+        request: Request<v1::WatchRequestsRequest>,
+    ) -> Result<Response<watch::RequestStream>, Status> {
+        let caller = caller_of(&self.0, &request)?;
+        let params = request.get_ref();
+        let tenant = Tenant::parse(&params.tenant);
+        let tenant = tenant.map_err(|_| status(&Refusal::new(Reason::Malformed).with("field", "tenant")))?;
+        check_same_tenant(&client(&self.0, &request)?, &tenant)?;
+        let stream = watch::watch(self.0.clone(), caller, tenant, &params.cursor).map_err(|r| status(&r))?;
+        Ok(Response::new(stream))
+    }
+
+    async fn get_request(
+        &self,
+        request: Request<v1::GetRequestRequest>,
+    ) -> Result<Response<v1::GetRequestResponse>, Status> {
+        let client = client(&self.0, &request)?;
+        let params = request.get_ref();
+        let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
+        check_same_tenant(&client, &tenant)?;
+        let request = requests::get(&self.0, &client.id, &tenant, id).await.map_err(|r| status(&r))?;
+        let request = request.ok_or_else(|| refused(Reason::RequestNotFound))?;
+        Ok(Response::new(v1::GetRequestResponse { request: Some(request) }))
+    }
+
+    async fn cancel_request(
+        &self,
+        request: Request<v1::CancelRequestRequest>,
+    ) -> Result<Response<v1::CancelRequestResponse>, Status> {
+        let work = |Call { ctx, client, envelope }, _| async move {
+            let (tenant, id) = cancel::cancel(&ctx, &client, envelope).await?;
+            let row = ctx.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
+            let request = approval::with_approvals(&ctx, wire::request_out(row), &tenant).await?;
+            Ok(v1::CancelRequestResponse { request: Some(request) })
+        };
+        serve(&self.0, request, span!("cancel"), RunMode::ToCompletion, work).await
+    }
+
+    async fn list_requests(
+        &self,
+        request: Request<v1::ListRequestsRequest>,
+    ) -> Result<Response<v1::ListRequestsResponse>, Status> {
+        let client = client(&self.0, &request)?;
+        let params = request.get_ref();
+        let field = |f| status(&Refusal::new(Reason::Malformed).with("field", f));
+        let tenant = Tenant::parse(&params.tenant).map_err(|_| field("tenant"))?;
+        check_same_tenant(&client, &tenant)?;
+        requests::page(&self.0, &client.id, &tenant, params).map(Response::new).map_err(|r| status(&r))
+    }
+}
+
+service!(KeyService for ClientApi {
+    create_key(v1::CreateKeyRequest) -> v1::CreateKeyResponse;
+    change_shares(v1::ChangeSharesRequest) -> v1::ChangeSharesResponse;
+    retire_key(v1::RetireKeyRequest) -> v1::RetireKeyResponse;
+    destroy_key(v1::DestroyKeyRequest) -> v1::DestroyKeyResponse;
+    get_key(v1::GetKeyRequest) -> v1::GetKeyResponse;
+    list_keys(v1::ListKeysRequest) -> v1::ListKeysResponse;
+    derive_key(v1::DeriveKeyRequest) -> v1::DeriveKeyResponse;
+});
+
+impl ClientApi {
+    async fn create_key(
+        &self,
+        request: Request<v1::CreateKeyRequest>,
+    ) -> Result<Response<v1::CreateKeyResponse>, Status> {
+        let work = |call, _| retrying(self.0.clone(), self.0.key.clone(), call, key::create);
+        let mut created = serve(&self.0, request, span!("create_key"), RunMode::UntilDeadline, work).await?;
+        created.get_mut().key.iter_mut().for_each(|key| add_network(&self.0, key));
+        Ok(created)
+    }
+
+    async fn change_shares(
+        &self,
+        request: Request<v1::ChangeSharesRequest>,
+    ) -> Result<Response<v1::ChangeSharesResponse>, Status> {
+        let work = |call, rest: v1::ChangeSharesRequest| {
+            retrying(self.0.clone(), self.0.reshare.clone(), call, move |ctx, call| {
+                reshare::change(ctx, call, rest.prepare_only)
+            })
+        };
+        serve(&self.0, request, span!("change_shares"), RunMode::ToCompletion, work).await
+    }
+
+    async fn retire_key(
+        &self,
+        request: Request<v1::RetireKeyRequest>,
+    ) -> Result<Response<v1::RetireKeyResponse>, Status> {
+        let work = |call, _| {
+            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+                retirement::retire_or_destroy(ctx, call, KeyRetirement::Retire)
+            })
+        };
+        let response = serve(&self.0, request, span!("retire_key"), RunMode::ToCompletion, work).await?;
+        Ok(response.map(|retirement| v1::RetireKeyResponse { end: Some(retirement) }))
+    }
+
+    async fn destroy_key(
+        &self,
+        request: Request<v1::DestroyKeyRequest>,
+    ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
+        let work = |call, _| {
+            retrying(self.0.clone(), self.0.retirement.clone(), call, |ctx, call| {
+                retirement::retire_or_destroy(ctx, call, KeyRetirement::Destroy)
+            })
+        };
+        let response = serve(&self.0, request, span!("destroy_key"), RunMode::ToCompletion, work).await?;
+        Ok(response.map(|retirement| v1::DestroyKeyResponse { end: Some(retirement) }))
+    }
+
+    async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Result<Response<v1::GetKeyResponse>, Status> {
+        let visibility = visibility(&self.0, &request)?;
+        if let Some(held) = find_hsm_key(&self.0, &visibility, &request.get_ref().name) {
+            if held.is_domain() {
+                return Err(refused(Reason::KeyPurpose));
+            }
+            return Ok(Response::new(v1::GetKeyResponse {
+                key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&held))),
+            }));
+        }
+        let held = held(&self.0, &visibility, &request.get_ref().name)?;
+        let row = self.0.store.key(&held.record.name).map_err(|e| status(&e.into()))?;
+        let certificate = row
+            .and_then(|r| r.certificate)
+            .map(|bytes| KeyCertificate::decode(bytes.as_slice()))
+            .transpose()
+            .map_err(|_| refused(Reason::Tampered))?;
+        Ok(Response::new(v1::GetKeyResponse {
+            key: Some(with_current_state(&self.0, key::encode::key_out(&held, certificate.as_ref()))),
+        }))
+    }
+
+    async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Result<Response<v1::ListKeysResponse>, Status> {
+        let visibility = visibility(&self.0, &request)?;
+        self.0.state_sync.check_finished().map_err(|r| status(&r))?;
+        let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
+        hsm_keys.retain(|held| !held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
+        let threshold = threshold.iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
+        let threshold = threshold.map(|held| key::encode::key_out(held, None));
+        let mut keys: Vec<v1::Key> = threshold
+            .chain(hsm_keys.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_out(held) }))
+            .map(|key| with_current_state(&self.0, key))
+            .collect();
+        keys.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Response::new(v1::ListKeysResponse { keys }))
+    }
+
+    async fn derive_key(
+        &self,
+        request: Request<v1::DeriveKeyRequest>,
+    ) -> Result<Response<v1::DeriveKeyResponse>, Status> {
+        let visibility = visibility(&self.0, &request)?;
+        let params = request.into_inner();
+        if let Some(HsmKeyEntry { record, .. }) = find_hsm_key(&self.0, &visibility, &params.name) {
+            let public_key = record.public_key().ok_or_else(|| refused(Reason::KeyNotExportable))?;
+            if !params.path.is_empty() {
+                let detail = "a key in an HSM has no children; use path m";
+                return Err(status(&Refusal::new(Reason::ParameterRange).with("detail", detail)));
+            }
+            let wallet = Wallet::from_hsm_key(public_key);
+            return Ok(Response::new(v1::DeriveKeyResponse {
+                public_key: public_key.to_spki(),
+                addresses: key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
+                evm_address: key::encode::evm_address(&record),
+            }));
+        }
+        let record = held(&self.0, &visibility, &params.name)?.record;
+        let range = |detail: String| status(&Refusal::new(Reason::ParameterRange).with("detail", detail));
+        let path = DerivationPath::new(params.path).map_err(|e| range(e.to_string()))?;
+        let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
+            .map_err(|e| range(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
+        let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
+        let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
+        let wallet = Wallet { scheme: record.scheme, public_key, chain_code, account: path };
+        let addresses = key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, Some(wallet));
+        Ok(Response::new(v1::DeriveKeyResponse { public_key: derived.public_key, evm_address, addresses }))
+    }
+}
+
+service!(NodeService for ClientApi {
+    get_status(v1::GetStatusRequest) -> v1::GetStatusResponse;
+    get_backups(v1::GetBackupsRequest) -> v1::GetBackupsResponse;
+    list_peers(v1::ListPeersRequest) -> v1::ListPeersResponse;
+});
+
+impl ClientApi {
+    async fn get_status(
+        &self,
+        request: Request<v1::GetStatusRequest>,
+    ) -> Result<Response<v1::GetStatusResponse>, Status> {
+        let visibility = visibility(&self.0, &request)?;
+        node_status(&self.0, &visibility).await.map(Response::new).map_err(|r| status(&r))
+    }
+
+    async fn get_backups(
+        &self,
+        request: Request<v1::GetBackupsRequest>,
+    ) -> Result<Response<v1::GetBackupsResponse>, Status> {
+        let visibility = visibility(&self.0, &request)?;
+        let is_visible =
+            |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
+        let mut backups = backup::status::report(&self.0.backup, is_visible);
+        // Fault messages contain file names, which would reveal other tenants' key names.
+        if !visibility.sees_all() && !backups.faults.is_empty() {
+            backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
+        }
+        Ok(Response::new(backups))
+    }
+
+    async fn list_peers(
+        &self,
+        request: Request<v1::ListPeersRequest>,
+    ) -> Result<Response<v1::ListPeersResponse>, Status> {
+        client(&self.0, &request)?;
+        Ok(Response::new(v1::ListPeersResponse { peers: peers(&self.0) }))
+    }
+}
+
+/// The node's status as an auditor sees it.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub async fn full_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refusal> {
+    node_status(node, &Visibility::UNRESTRICTED).await
+}
+
+async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::GetStatusResponse, Refusal> {
+    let hsm = load::hsm_status(wire::hsm_out(node.hsm.status().await), visibility);
+    Ok(v1::GetStatusResponse {
+        cluster: node.boot.cluster.to_string(),
+        node: node.name().to_string(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        incarnation: node.boot.incarnation.0,
+        bundle_digest: node.bundle().digest().0.to_vec(),
+        bundle_version: node.bundle().version(),
+        time_ms: now().0,
+        started_at_ms: node.started_at.0,
+        log_size: node.store.log_size()?,
+        sessions: u32::try_from(node.sign.sessions().count()).unwrap_or(u32::MAX),
+        keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
+        hsm: Some(hsm),
+        peers: peers(node),
+        bans: bans::bans(node, visibility),
+        recovering: node.check_not_fenced().is_err(),
+        learning: crate::features::state_sync::status(&node.sync)?,
+        freezes: visibility.freezes(node),
+        role: role(node, node.name()),
+        quorum: Some(quorum(node)),
+        key_uses: load::key_uses(node, visibility),
+        load: Some(load::load(node)),
+        reload: node.reload.get().map(|last| load::reload(last, visibility)),
+        stages: load::stages(node),
+        heard_bans: bans::peer_bans(node, visibility),
+        interrupted_checks: bans::interrupted_checks(node, visibility),
+        bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
+        key_signers: key_signers(&node.shares, |tenant| visibility.owned_by(Some(tenant))),
+        certificates: certificates::expiries(node, visibility),
+        sinks: if visibility.sees_all() { super::events::sinks(node) } else { Vec::new() },
+        replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
+    })
+}
+
+fn role(node: &Node, name: &NodeName) -> String {
+    node.bundle().roster().node(name).map(|n| n.role.as_str().into()).unwrap_or_default()
+}
+
+fn quorum(node: &Node) -> v1::Quorum {
+    let bundle = node.bundle();
+    let roster = bundle.roster();
+    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    v1::Quorum {
+        voters: count(roster.nodes.len()),
+        votes: count(Quorum::of(roster).votes()),
+        faulty: roster.tolerance.faulty.into(),
+        restored: roster.tolerance.restored.into(),
+        limits: bundle.has_limits(),
+    }
+}
+
+fn with_current_state(node: &Node, mut key: v1::Key) -> v1::Key {
+    backup::status::set_backup_status(&node.backup, &mut key);
+    let Ok(name) = KeyName::parse(&key.name) else { return key };
+    add_network(node, &mut key);
+    if let Some(retirement) = node.retirements.state(&name) {
+        key.state = retirement.as_str().into();
+    } else if is_frozen(node, &name, &key.state) {
+        key.state = FROZEN.into();
+    }
+    key
+}
+
+fn add_network(node: &Node, key: &mut v1::Key) {
+    let Ok(name) = KeyName::parse(&key.name) else { return };
+    key.network = node.bundle().network_of(&name).unwrap_or_default().into();
+}
+
+/// Finds a key for a caller; another tenant's key counts as unknown.
+fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::state::keys::KeyEntry, Status> {
+    let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
+    let unknown = || {
+        status(
+            &node
+                .state_sync
+                .check_finished()
+                .and(node.check_signer())
+                .err()
+                .unwrap_or_else(|| Reason::KeyNotFound.into()),
+        )
+    };
+    node.keys.get(&name).filter(|held| visibility.owned_by(Some(&held.record.tenant))).ok_or_else(unknown)
+}
+
+/// Returns the caller, for a stream that rechecks it against every later roster. It must be a client in the current
+/// roster.
+fn caller_of<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
+    client(node, request)?;
+    request.extensions().get::<Caller>().cloned().ok_or_else(|| refused(Reason::UnknownClient))
+}
+
+fn find_hsm_key(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmKeyEntry> {
+    let held = node.hsm_keys.get(&KeyName::parse(name).ok()?)?;
+    visibility.owned_by(Some(&held.record.tenant)).then_some(held)
+}
+
+fn peers(node: &Node) -> Vec<v1::Peer> {
+    let bundle = node.bundle();
+    let others = bundle.roster().nodes.iter().filter(|n| n.name != *node.name());
+    others
+        .map(|n| {
+            let peer_status = node.peers.status(&n.name);
+            v1::Peer {
+                node: n.name.to_string(),
+                address: n.address.clone(),
+                reachable: peer_status.reachable,
+                incarnation: peer_status.incarnation.map(|i| i.0).unwrap_or_default(),
+                bundle_digest: peer_status.bundle_digest,
+                clock_offset_ms: peer_status.clock_offset_ms,
+                fenced: peer_status.fenced,
+                learning: peer_status.syncing,
+                edition: peer_status.edition.unwrap_or_default(),
+                role: n.role.as_str().into(),
+                clock_known: peer_status.incarnation.is_some(),
+                last_heard_ms: peer_status.last_seen.map_or(0, |at| at.0),
+            }
+        })
+        .collect()
+}

@@ -1,0 +1,115 @@
+//! Streams events to auditors from a position in the audit log, and reports the status of the event sinks.
+
+use crate::features::events::state::SinkProgress;
+use crate::features::events::{check_tenants, position, reader};
+use crate::net::caller::Caller;
+use crate::net::stop_signal;
+use crate::net::wire::reply::status;
+use crate::node::Node;
+use crate::pipeline::request::auditors::check_still_auditor;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::{Reason, Refusal};
+use tally_events::{CloudEvent, EventsError, Filter, Position};
+use tally_proto::v1;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+/// Limits concurrent streams per node, because each reads the whole log as it grows.
+static READERS: Semaphore = Semaphore::const_new(16);
+
+/// Pause before a log that has not grown is read again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Maximum events per message. At up to 64 KiB each, they fill half the default message limit of gRPC libraries.
+const MESSAGE_EVENTS: usize = 32;
+
+/// The number of messages buffered for a slow reader. Reading pauses when the buffer is full.
+const READ_AHEAD: usize = 8;
+
+/// The stream that a reader gets.
+pub type EventStream = ReceiverStream<Result<v1::ReadEventsResponse, Status>>;
+
+type EventSender = mpsc::Sender<Result<v1::ReadEventsResponse, Status>>;
+
+/// Starts a stream.
+///
+/// # Errors
+/// `PARAMETER_RANGE`, `OVERLOADED`.
+pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> Result<EventStream, Refusal> {
+    let invalid = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
+    let filter = Filter::new(&params.types, &params.tenants).map_err(invalid)?;
+    check_tenants(&node.events, &filter)?;
+    let size = node.events.sinks().outbox.log_end()?;
+    let from = match params.since.as_str() {
+        "" => Position::at(size),
+        since => position(&node.events, &since.parse().map_err(invalid)?)?,
+    };
+    let slot = READERS.try_acquire().map_err(|_| Reason::Overloaded)?;
+    let end = if params.follow { u64::MAX } else { size };
+    let (out, stream) = mpsc::channel(READ_AHEAD);
+    tokio::spawn(async move {
+        let outcome = tokio::select! {
+            // End with an error. A clean end would imply that the log has no more events.
+            () = stop_signal() => Err(Status::unavailable("the node is shutting down")),
+            () = out.closed() => Ok(()),
+            outcome = stream_events(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
+        };
+        if let Err(status) = outcome {
+            drop(out.try_send(Err(status)));
+        }
+        drop(slot);
+    });
+    Ok(ReceiverStream::new(stream))
+}
+
+async fn stream_events(
+    node: &Arc<Node>,
+    caller: &Caller,
+    filter: Filter,
+    mut from: Position,
+    end: u64,
+    out: &EventSender,
+) -> Result<(), Refusal> {
+    let send = async |events: &[CloudEvent], next: Position| {
+        let events = events.iter().map(|event| event.body.clone()).collect();
+        // Keep one slot free for an error. `read` detects a disconnected reader.
+        if let Some(permit) = out.reserve_many(2).await.ok().and_then(|mut permit| permit.next()) {
+            permit.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
+        }
+    };
+    send(&[], from).await;
+    let mut log = reader(&node.events, filter);
+    while from.entry < end {
+        check_still_auditor(node, caller)?;
+        let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
+        let page;
+        (page, log) = (read.0?, read.1);
+        for events in page.events.chunks(MESSAGE_EVENTS) {
+            send(events, events.last().map_or(from, |last| last.position.after())).await;
+        }
+        if std::mem::replace(&mut from, page.next) == page.next {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    send(&[], from).await;
+    Ok(())
+}
+
+/// The status of the node's event sinks.
+pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
+    let size = node.store.log_size().unwrap_or_default();
+    let one = |SinkProgress { name, kind, next, oldest, failure: trouble }| v1::SinkStatus {
+        name: name.to_string(),
+        kind: kind.as_str().into(),
+        cursor: next.cursor(node.name()),
+        behind_leaves: size.saturating_sub(next.entry),
+        oldest_ms: oldest.map_or(0, |at| at.0),
+        failing_since_ms: trouble.as_ref().map_or(0, |trouble| trouble.since.0),
+        next_try_ms: trouble.as_ref().and_then(|trouble| trouble.next_try).map_or(0, |at| at.0),
+        paused: trouble.as_ref().is_some_and(|trouble| trouble.next_try.is_none()),
+        fault: trouble.map(|trouble| trouble.fault).unwrap_or_default(),
+    };
+    node.events.sinks().progress().into_iter().map(one).collect()
+}

@@ -1,0 +1,45 @@
+//! Client RPCs to freeze, unfreeze and list active freezes.
+
+use super::serve::{RunMode, retrying, serve, span};
+use super::service::service;
+use super::visibility::visibility;
+use crate::features::freeze;
+use crate::node::Node;
+use std::sync::Arc;
+use tally_proto::v1;
+use tally_proto::v1::freeze_service_server::{FreezeService, FreezeServiceServer};
+use tonic::{Request, Response, Status};
+
+/// One node's service for freezes.
+pub struct FreezeApi(Arc<Node>);
+
+/// `FreezeService`.
+pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<FreezeApi> {
+    FreezeServiceServer::new(FreezeApi(node)).max_decoding_message_size(limit)
+}
+
+service!(FreezeService for FreezeApi {
+    freeze(v1::FreezeRequest) -> v1::FreezeResponse;
+    unfreeze(v1::UnfreezeRequest) -> v1::UnfreezeResponse;
+    list_freezes(v1::ListFreezesRequest) -> v1::ListFreezesResponse;
+});
+
+impl FreezeApi {
+    async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {
+        let work = |call, _| retrying(self.0.clone(), self.0.freeze.clone(), call, freeze::freeze);
+        serve(&self.0, request, span!("freeze"), RunMode::EvenIfFenced, work).await
+    }
+
+    async fn unfreeze(&self, request: Request<v1::UnfreezeRequest>) -> Result<Response<v1::UnfreezeResponse>, Status> {
+        let work = |call, _| retrying(self.0.clone(), self.0.freeze.clone(), call, freeze::unfreeze);
+        serve(&self.0, request, span!("unfreeze"), RunMode::ToCompletion, work).await
+    }
+
+    async fn list_freezes(
+        &self,
+        request: Request<v1::ListFreezesRequest>,
+    ) -> Result<Response<v1::ListFreezesResponse>, Status> {
+        let freezes = visibility(&self.0, &request)?.freezes(&self.0);
+        Ok(Response::new(v1::ListFreezesResponse { freezes }))
+    }
+}

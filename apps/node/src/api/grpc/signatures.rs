@@ -1,0 +1,117 @@
+//! Signs single intents and streams of intents. Each streamed intent is handled like a separate call.
+
+use super::refused;
+use crate::features::bundle::gossip::retry_on_new_bundle;
+use crate::features::sign;
+use crate::net::caller::Caller;
+use crate::net::wire::reply::{retry_after_ms, status};
+use crate::net::{deadline, stop_signal, wire};
+use crate::node::Node;
+use crate::pipeline::request::full_result;
+use std::sync::Arc;
+use tally_domain::{ClientId, Reason};
+use tally_proto::v1;
+use tally_proto::v1::batch_sign_response::Outcome;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+use tonic_types::StatusExt as _;
+use tracing::{Instrument as _, field};
+
+/// Maximum concurrent intents per stream. It is a quarter of a node's sessions, so that a batch leaves capacity for
+/// other callers.
+const CONCURRENT_MAX: usize = 16;
+
+/// Leads one signing request in a separate task, so that a client disconnect does not interrupt the session.
+pub async fn sign_one(
+    node: &Arc<Node>,
+    caller: ClientId,
+    intent: Option<v1::Envelope>,
+) -> Result<v1::SignResponse, Status> {
+    let span = tracing::info_span!("sign", client = %caller, request = field::Empty);
+    node.check_can_participate().map_err(|r| status(&r))?;
+    let envelope = wire::envelope_in(intent).map_err(|r| status(&r))?;
+    let node = node.clone();
+    let work = async move {
+        let stored =
+            retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, caller.clone(), envelope.clone())).await?;
+        full_result(&node, &stored).await
+    };
+    let work = tokio::spawn(deadline::propagate(work.instrument(span)));
+    work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))
+}
+
+/// The answers of a stream.
+pub type ResponseStream = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
+
+/// Signs the intents of a stream until the client ends it or the node stops. Those begun by then are answered.
+pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::BatchSignRequest>) -> ResponseStream {
+    let (out, responses) = mpsc::channel(CONCURRENT_MAX);
+    tokio::spawn(async move {
+        let mut stop = std::pin::pin!(stop_signal());
+        let (mut work, mut next, mut reading) = (JoinSet::new(), 0_u64, true);
+        loop {
+            tokio::select! {
+                () = &mut stop, if reading => reading = false,
+                read = intents.message(), if reading && work.len() < CONCURRENT_MAX => match read {
+                    Ok(Some(request)) => {
+                        work.spawn(sign_item(node.clone(), caller.clone(), next, request.intent));
+                        next += 1;
+                    }
+                    Ok(None) => reading = false,
+                    Err(error) => {
+                        // The message is malformed, or the client has gone.
+                        drop(out.send(Err(error)).await);
+                        return;
+                    }
+                },
+                Some(response) = work.join_next(), if !work.is_empty() => {
+                    let response = response.map_err(|_| refused(Reason::Bug));
+                    if out.send(response).await.is_err() {
+                        return;
+                    }
+                }
+                else => return,
+            }
+        }
+    });
+    ReceiverStream::new(responses)
+}
+
+async fn sign_item(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v1::Envelope>) -> v1::BatchSignResponse {
+    // Use the current roster, because a stream can outlive a bundle.
+    let client = caller.client(node.bundle().roster()).map(|c| c.id.clone());
+    let signed = match client {
+        Some(client) => sign_in_slot(&node, &caller, client, intent).await,
+        None => Err(status(&caller.unknown_caller_error(Reason::UnknownClient))),
+    };
+    let outcome = match signed {
+        Ok(signed) => Outcome::Signed(signed),
+        Err(status) => Outcome::Failure(failure(&status)),
+    };
+    v1::BatchSignResponse { index, outcome: Some(outcome) }
+}
+
+/// Signs one intent in its own slot, like a separate call, so that a stream cannot bypass the queue.
+async fn sign_in_slot(
+    node: &Arc<Node>,
+    caller: &Caller,
+    client: ClientId,
+    intent: Option<v1::Envelope>,
+) -> Result<v1::SignResponse, Status> {
+    let end = Instant::now() + deadline::CALL_MAX;
+    let work = async {
+        let slot = node.load.take_signature_slot(caller).await.map_err(|r| status(&r))?;
+        deadline::run_until(end, slot, sign_one(node, client, intent)).await
+    };
+    tokio::time::timeout_at(end, work).await.unwrap_or_else(|_| Err(refused(Reason::Deadline)))
+}
+
+fn failure(status: &Status) -> v1::SignFailure {
+    let (reason, metadata) = status.get_details_error_info().map(|i| (i.reason, i.metadata)).unwrap_or_default();
+    let metadata = metadata.into_iter().map(|(name, value)| v1::SignFailureDetail { name, value }).collect();
+    let retry_after_ms = retry_after_ms(status).unwrap_or_default();
+    v1::SignFailure { code: status.code().into(), reason, message: status.message().into(), metadata, retry_after_ms }
+}

@@ -1,0 +1,68 @@
+//! Tracks which nodes have backed up a key's shares. Each node reports this itself, along with its list of shares.
+
+use super::has_backup;
+use crate::features::backup::BackupContext;
+use crate::features::backup::state::{BackupCoverage, PeerBackups};
+use crate::state::keys::KeyEntry;
+use tally_domain::key::KeyRecord;
+use tally_domain::{Digest, NodeName};
+use tally_proto::v1;
+use tally_recovery::Kind;
+
+/// How much of its share's backup this node has.
+fn own(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
+    match (has_backup(ctx, Kind::Share, record), has_backup(ctx, Kind::Certificate, record)) {
+        (false, _) => BackupCoverage::Nothing,
+        (true, false) => BackupCoverage::Share,
+        (true, true) => BackupCoverage::Both,
+    }
+}
+
+/// `HeldShare.backup` of this node's share.
+pub fn status_name(ctx: &BackupContext, record: &KeyRecord) -> &'static str {
+    match own(ctx, record) {
+        BackupCoverage::Nothing => "",
+        BackupCoverage::Share => "share",
+        BackupCoverage::Both => "certified",
+    }
+}
+
+/// The initial report for a peer, before its first page arrives. It marks none of `keys` as backed up.
+pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
+    let keys = keys.iter().map(|held| ((held.record.name.to_string(), held.record.epoch.0), BackupCoverage::Nothing));
+    PeerBackups { recovery_key: None, keys: keys.collect() }
+}
+
+/// Adds a page to a peer's report.
+pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
+    report.recovery_key = Digest::from_slice(&page.recovery_key);
+    for share in &page.shares {
+        let has = match share.backup.as_str() {
+            "share" => BackupCoverage::Share,
+            "certified" => BackupCoverage::Both,
+            _ => BackupCoverage::Nothing,
+        };
+        report.keys.insert((share.key.clone(), share.epoch), has);
+    }
+}
+
+/// The holders of a key that are not known to have `wanted`.
+pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+    let (own, key) = (own(ctx, record), (record.name.to_string(), record.epoch.0));
+    let known = ctx.backups.inventory();
+    let has = |holder: &NodeName| match known.peers.get(holder) {
+        _ if holder == ctx.name() => own,
+        // A key missing from the report is newer than it. Its share is backed up, because a node with a recovery key
+        // writes the backup before it signs the record.
+        Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share),
+        _ => BackupCoverage::Nothing,
+    };
+    record.participants.iter().filter(|holder| has(holder) < wanted).map(ToString::to_string).collect()
+}
+
+/// The peers that use the same recovery key as this node.
+pub(super) fn with_same_key(ctx: &BackupContext) -> Vec<String> {
+    let (own, bundle, known) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
+    let same = known.peers.iter().filter(|(_, peer)| own.is_some() && peer.recovery_key == own);
+    same.filter(|(name, _)| bundle.roster().node(name).is_some()).map(|(name, _)| name.to_string()).collect()
+}

@@ -1,0 +1,136 @@
+//! The operator's consent to membership changes. It is given with `tallyd --accept-node`, required before a vote, and
+//! consumed by the activation.
+
+use crate::config::Config;
+use crate::features::bundle::BundleContext;
+use crate::state::consent;
+use std::collections::BTreeSet;
+use tally_domain::quorum::{Consent, NodeAssignment, consents};
+use tally_domain::roster::Roster;
+use tally_domain::{NodeName, Reason, Refusal};
+
+/// Suffix of a consent that applies even if the old machine is still reachable.
+const EVEN_IF_ALIVE: &str = " --even-if-alive";
+
+fn seat_subject(node: &NodeName) -> String {
+    format!("node {node}")
+}
+
+/// The name under which a subject's previous consent is stored once a newer one displaces it; see [`check`].
+fn displaced(subject: &str) -> String {
+    format!("displaced {subject}")
+}
+
+/// The text of the operator's consent on a subject.
+fn accepted(config: &Config, subject: &str) -> Option<String> {
+    consent::read(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
+}
+
+fn subject_and_text(change: &Consent) -> (String, String) {
+    match change {
+        Consent::NodeAssignment(seat) => (seat_subject(&seat.node), seat.to_string()),
+        Consent::Voting(tolerance) => ("voting".into(), format!("{} {}", tolerance.faulty, tolerance.restored)),
+    }
+}
+
+/// Records the operator's consent to a membership change, and returns a confirmation message. The node may be running.
+///
+/// # Errors
+/// An error message for the operator.
+pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
+    let (subject, text) = subject_and_text(change);
+    if let Some(earlier) = accepted(config, &subject).filter(|earlier| *earlier != text) {
+        consent::record(config, &displaced(&subject), &earlier)?;
+    }
+    consent::record(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
+    Ok(format!(
+        "accepted for {} days: {text}\n{} will vote for a signed bundle that makes this change; no restart is needed. To undo this, run the same command with --withdraw",
+        consent::VALID_DAYS,
+        config.name
+    ))
+}
+
+/// Withdraws a consent, and returns a confirmation message.
+///
+/// # Errors
+/// An error message for the operator.
+pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<String> {
+    let (subject, _) = subject_and_text(change);
+    consent::withdraw(config, &displaced(&subject))?;
+    anyhow::ensure!(
+        consent::withdraw(config, &subject)?,
+        "there is no consent to withdraw for {subject}: either none was given, or a bundle has used it"
+    );
+    Ok(format!("withdrawn for {subject}; a vote that the node has already cast remains valid"))
+}
+
+/// Checks that the operator has consented to every part of a change.
+///
+/// A node may be lost after voting has begun on its new address, role or TLS key. Declaring it gone then displaces the
+/// consent to that change. So the displaced consent also counts for nodes that stay in the roster and are in
+/// `lost_since`.
+///
+/// # Errors
+/// `NODE_NOT_ACCEPTED`.
+pub fn check(
+    ctx: &BundleContext,
+    before: &Roster,
+    after: &Roster,
+    lost_since: &BTreeSet<NodeName>,
+) -> Result<(), Refusal> {
+    for change in consents(before, after) {
+        let (subject, wanted) = subject_and_text(&change);
+        let is_lost = matches!(&change, Consent::NodeAssignment(seat) if lost_since.contains(&seat.node));
+        let detail = match accepted(&ctx.config, &subject) {
+            Some(text) if text == wanted => continue,
+            Some(_) if is_lost && accepted(&ctx.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
+            Some(_) => format!("its operator has accepted a change for {subject} that differs from the bundle"),
+            None => format!("its operator has accepted nothing for {subject}"),
+        };
+        return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
+    }
+    Ok(())
+}
+
+/// Checks that the operator has declared a peer's machine gone. Without `--even-if-alive` the machine must also be
+/// unreachable, which only guards against operator mistakes.
+///
+/// # Errors
+/// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
+pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
+    let text = consent::read(&ctx.config, &seat_subject(peer)).unwrap_or_default();
+    let seat = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
+    if peer == ctx.name() || !seat.is_ok_and(|seat| seat.removes_machine(roster)) {
+        let detail = format!("its operator has not accepted that {peer} is gone");
+        return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
+    }
+    if ctx.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
+        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable")));
+    }
+    Ok(())
+}
+
+/// The peers that the operator has declared gone.
+pub fn declared_gone(ctx: &BundleContext, roster: &Roster) -> BTreeSet<NodeName> {
+    roster.nodes.iter().map(|n| n.name.clone()).filter(|peer| check_gone(ctx, roster, peer).is_ok()).collect()
+}
+
+/// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
+pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
+    for change in consents(before, after) {
+        let (subject, wanted) = subject_and_text(&change);
+        let earlier = displaced(&subject);
+        // Keep a declaration that a machine is gone if it followed the consent to a change that retains the machine. It
+        // applies to the next change.
+        let applies_to_next_change = accepted(&ctx.config, &earlier) == Some(wanted)
+            && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(ctx, before, &seat.node).is_ok());
+        for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
+            if let Err(error) = consent::withdraw(&ctx.config, &used) {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot remove a used consent; it remains valid until it expires"
+                );
+            }
+        }
+    }
+}

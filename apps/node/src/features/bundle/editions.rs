@@ -1,0 +1,90 @@
+//! Checks that every node supports a bundle's edition. A node that does not would reject the bundle after a quorum
+//! activated it, and could no longer take part in anything. So no node votes for a bundle until all nodes are known to
+//! support it.
+
+use crate::features::bundle::BundleContext;
+use std::collections::BTreeSet;
+use tally_domain::activation::is_quorum;
+use tally_domain::{Edition, NodeName, Reason, Refusal};
+use tally_policy::Bundle;
+
+/// Refuses a bundle of a newer edition than the active one while a node of the roster cannot read it, or has not
+/// reported its edition since this node's start. Nodes that are `gone` do not matter.
+///
+/// # Errors
+/// `BUNDLE_EDITION`, which names the nodes.
+pub fn check(ctx: &BundleContext, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    if next.edition() <= active.edition() {
+        return Ok(());
+    }
+    let others =
+        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
+    let reported = others.map(|name| (name, ctx.peers.status(name).edition));
+    refusal(next.edition(), reported).map_or(Ok(()), Err)
+}
+
+/// Refuses to change membership or exclude nodes from a quorum while a remaining node may run the first release, which
+/// supports neither. The bundle's edition need not be raised first, so this works in a cluster that has lost a node.
+///
+/// # Errors
+/// `BUNDLE_EDITION`, which names the nodes.
+pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    if active.edition() >= Edition::Two || !active.roster().earlier.is_empty() {
+        return Ok(());
+    }
+    let others =
+        active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
+    refusal(Edition::Two, others.map(|name| (name, ctx.peers.status(name).edition))).map_or(Ok(()), Err)
+}
+
+/// Whether the nodes that may be newer than the first release form a quorum. The first release does not treat the
+/// removal of a right as a restrictive change, and votes only after the time lock. An early vote without a quorum would
+/// only block every other successor of the active bundle until then.
+pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
+    let names = active.roster().nodes.iter().map(|n| &n.name);
+    is_quorum(&newer(names.map(|name| (name, ctx.peers.status(name).edition))), active.roster())
+}
+
+/// The nodes not known to run the first release. A node that has not reported its edition may be newer.
+fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
+    reported.filter(|(_, supported)| *supported != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
+}
+
+fn refusal<'a>(edition: Edition, reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {
+    let (mut older, mut unreported) = (Vec::new(), Vec::new());
+    for (name, supported) in reported {
+        match supported {
+            None => unreported.push(name.as_str()),
+            Some(supported) if supported < edition.number() => older.push(name.as_str()),
+            Some(_) => {}
+        }
+    }
+    if older.is_empty() && unreported.is_empty() {
+        return None;
+    }
+    let mut refusal = Refusal::new(Reason::BundleEdition).with("edition", edition.to_string());
+    for (field, nodes) in [("update_first", older), ("not_heard_of", unreported)] {
+        if !nodes.is_empty() {
+            refusal = refusal.with(field, nodes.join(", "));
+        }
+    }
+    Some(refusal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_with_older_or_unreported_edition_support_are_named() {
+        let names: Vec<_> = ["a", "b", "c", "d"].map(|name| NodeName::parse(name).unwrap()).into();
+        let reported = |supported: [Option<u32>; 4]| refusal(Edition::Two, names.iter().zip(supported));
+        assert_eq!(reported([Some(2), Some(2), Some(3), Some(2)]), None);
+        let refused = reported([Some(2), Some(1), None, Some(1)]).unwrap();
+        assert_eq!(refused.reason, Reason::BundleEdition);
+        let of = |name: &str| refused.metadata.get(name).map(String::as_str);
+        assert_eq!((of("edition"), of("update_first"), of("not_heard_of")), (Some("2"), Some("b, d"), Some("c")));
+        let newer = newer(names.iter().zip([Some(2), Some(1), None, Some(3)]));
+        assert_eq!(newer.iter().map(NodeName::as_str).collect::<Vec<_>>(), ["a", "c", "d"]);
+    }
+}

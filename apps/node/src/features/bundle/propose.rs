@@ -1,0 +1,262 @@
+//! Proposes and activates bundles for clients. Also contains each node's local steps: storing a proposed bundle, and
+//! activating it once a quorum has voted.
+
+use crate::clock::now;
+use crate::features::bundle::vote::{NODE_SEPARATOR, collect};
+use crate::features::bundle::{self, BUNDLE_MAX_BYTES, BundleContext, BundleState, editions, gossip, membership};
+use crate::state::disk::commit;
+use prost::Message as _;
+use std::sync::Arc;
+use tally_audit::event::{BundleEvent, EventBody};
+use tally_domain::activation::{BundleCertificate, BundleName};
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
+use tally_domain::reason::Cause;
+use tally_domain::{Digest, Reason, Refusal};
+use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
+use tally_proto::v1;
+use tally_signer::veto::SignedVeto;
+
+/// Maximum length of a bundle error description. It goes into error metadata, which gRPC limits to 8 KiB.
+const DETAIL_MAX_CHARS: usize = 1_000;
+
+/// Sends a bundle to all nodes, and activates it if it is not time-locked.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
+    let name = store_proposal(ctx, bytes, true).await?;
+    let acks = gossip::announce_to_all(ctx, name).await?;
+    let mut response = v1::ProposeResponse { told: Some(acks), ..Default::default() };
+    if bundle::find(ctx, name)?.is_some_and(|known| known.state == BundleState::Ready) {
+        // Without a quorum now, the nodes collect votes again in the background.
+        if let Err(refusal) = collect(ctx, name).await {
+            tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
+            if let Some(&Cause::TooFew { needed, available }) = refusal.cause.as_deref() {
+                [response.votes_needed, response.votes] = [needed, available].map(|n| n.try_into().unwrap_or_default());
+            }
+            let waits_for = refusal.metadata.get("waits_for").or(refusal.metadata.get("detail"));
+            response.waits_for = waits_for.iter().flat_map(|all| all.split(NODE_SEPARATOR)).map(Into::into).collect();
+            refusal.reason.as_str().clone_into(&mut response.reason);
+        }
+    }
+    response.proposal = Some(proposal(ctx, name)?);
+    Ok(response)
+}
+
+/// Asks all nodes for their votes now, and activates the bundle.
+///
+/// # Errors
+/// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`; `PARTICIPANTS` when fewer than a quorum vote.
+pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::ActivateResponse, Refusal> {
+    let known = bundle::of_version(ctx, version)?;
+    if known.state != BundleState::Active {
+        collect(ctx, known.row.bundle).await?;
+    }
+    Ok(v1::ActivateResponse { proposal: Some(proposal(ctx, known.row.bundle)?) })
+}
+
+/// Stores a valid successor of the active bundle, with the earliest time at which this node votes for it.
+///
+/// # Errors
+/// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`,
+/// `BUNDLE_CHAIN`, `BUNDLE_ROSTER`, `STORAGE`.
+pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<BundleName, Refusal> {
+    store_proposal(ctx, bytes, false).await
+}
+
+/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is
+/// rejected. One from a peer is stored, but gets no vote until all nodes support it.
+async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
+    if bytes.len() > BUNDLE_MAX_BYTES {
+        return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
+    }
+    let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
+    let name = BundleName { version: signed.header().version, digest: signed.digest() };
+    let _lock = ctx.proposals.write_lock().await;
+    if bundle::find(ctx, name)?.is_some() {
+        return Ok(name);
+    }
+    let active = ctx.bundle();
+    if active.header().validity.is_none() {
+        let detail = "the active bundle was loaded from a directory and cannot have a successor; start the cluster \
+             with a signed bundle";
+        return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
+    }
+    let opened = match opened(ctx, signed, &active).await {
+        Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(ctx, bytes, name, forked).await),
+        opened => opened?,
+    };
+    opened.check_time(now()).map_err(|e| refusal(&e))?;
+    let change = membership::change(&active, &opened)?;
+    if proposed {
+        editions::check(ctx, &active, &opened, &bundle::consents::declared_gone(ctx, active.roster()))?;
+        membership::check(ctx, &active, &opened, &change, &change.removed)?;
+    }
+    let changes = changes(&active, &opened);
+    let is_restrictive =
+        is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(ctx, &active));
+    let at = now();
+    // A membership change needs the operators' consent instead of a time lock.
+    let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(ctx, &active)) };
+    let (envelope, previous) = (bytes.to_vec(), active.digest());
+    let entry =
+        ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
+    let write = BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, due };
+    match commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
+        Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(ctx, bytes, name, forked).await),
+        outcome => {
+            tracing::warn!(bundle = %name, tightens = is_restrictive, due = due.0, "a new policy bundle was proposed");
+            outcome.map(|()| name)
+        }
+    }
+}
+
+/// The time lock for a permissive change on this node. Only a development configuration can shorten the active bundle's
+/// delay.
+fn delay_ms(ctx: &BundleContext, active: &Bundle) -> u64 {
+    let max = ctx.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
+    let delay = active.header().time_lock_ms;
+    max.map_or(delay, |max| delay.min(max.ms))
+}
+
+/// Opens a bundle and checks that the active one's admins have signed it as the successor. Its validity period is not
+/// checked. Loading a bundle checks every rule, so it runs on a blocking thread, and once for each bundle.
+pub(super) async fn opened(
+    ctx: &Arc<BundleContext>,
+    signed: SignedBundle,
+    active: &Arc<Bundle>,
+) -> Result<Arc<Bundle>, Refusal> {
+    let envelope = Digest::of(&signed.to_bytes());
+    if let Some(known) = ctx.proposals.successor(ctx.bundle().digest(), envelope) {
+        return Ok(known);
+    }
+    let after = active.clone();
+    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&after), now()));
+    let opened = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
+    let opened = Arc::new(opened);
+    ctx.proposals.cache_successor(active.digest(), envelope, opened.clone());
+    Ok(opened)
+}
+
+/// Logs a fork, once, as evidence: the admins have signed two bundles with one version number.
+async fn log_fork(ctx: &Arc<BundleContext>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
+    if ctx.proposals.is_new_fork(name.digest) {
+        tracing::error!(bundle = %name, "the admins have signed two different bundles with this version");
+        let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
+        if let Err(storage) = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![entry] }).await {
+            return storage;
+        }
+    }
+    let refusal = refusal.with("version", name.version.to_string()).with("theirs", name.digest.to_string());
+    match bundle::of_version(ctx, name.version) {
+        Ok(ours) => refusal.with("ours", ours.row.bundle.digest.to_string()),
+        Err(_) => refusal,
+    }
+}
+
+/// Activates a bundle on the basis of a quorum certificate. Returns whether it was newly activated.
+///
+/// # Errors
+/// `PROTOCOL_VIOLATION` when the certificate or the bundle is invalid; `BUNDLE_CHAIN` when the bundle's predecessor is
+/// not the active one; `STORAGE`.
+pub async fn activate_certified(
+    ctx: &Arc<BundleContext>,
+    bytes: &[u8],
+    certificate: &BundleCertificate,
+) -> Result<bool, Refusal> {
+    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
+    let _lock = ctx.proposals.write_lock().await;
+    let active = ctx.bundle();
+    // Try earlier rosters too. An already active bundle may have replaced the voters that certified it.
+    let vote = active.roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
+    let (name, previous) = (vote.bundle, active.digest());
+    if bundle::find(ctx, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
+        return Ok(false);
+    }
+    if vote.previous != previous {
+        return Err(Reason::BundleChain.into());
+    }
+    certificate.verify(active.roster()).map_err(|_| bad())?;
+    let signed = SignedBundle::from_bytes(bytes).map_err(|_| bad())?;
+    let next = opened(ctx, signed, &active).await.map_err(|_| bad())?;
+    if (next.version(), next.digest()) != (name.version, name.digest) {
+        return Err(bad());
+    }
+    let change = membership::change(&active, &next)?;
+    if !change.removed.is_subset(&vote.excluded) {
+        return Err(bad());
+    }
+    let seen = bundle::find(ctx, name)?.is_some();
+    let envelope = if seen { Vec::new() } else { bytes.to_vec() };
+    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
+    let write = BundleWrite::Activate {
+        bundle: name,
+        previous,
+        envelope: bytes.to_vec(),
+        certificate: certificate.encode_to_vec(),
+        at: now(),
+    };
+    let batch = WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] };
+    if change.is_empty() {
+        commit(ctx, batch).await?;
+        ctx.set_bundle(next);
+    } else {
+        // Run in a separate task, because disk and memory must agree even if the caller disconnects.
+        let ctx = ctx.clone();
+        let work = tokio::spawn(async move { membership::activate(&ctx, next, &change, batch).await });
+        work.await.map_err(|_| Reason::Bug)??;
+    }
+    tracing::warn!(bundle = %name, "a new policy bundle is active");
+    Ok(true)
+}
+
+/// Stores a veto signed by any node in the roster, whichever peer sent it. Returns whether it is new.
+///
+/// # Errors
+/// `PROTOCOL_VIOLATION`, `STORAGE`.
+pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
+    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
+    let (by, veto) =
+        tally_domain::activation::BundleVeto::verify(&statement, ctx.bundle().roster()).map_err(|_| bad())?;
+    if veto.bundle != name {
+        return Err(bad());
+    }
+    let _lock = ctx.proposals.write_lock().await;
+    if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {
+        return Ok(false);
+    }
+    let vetoed = SignedVeto { by, veto, message: statement };
+    commit(ctx, vetoed.batch(&ctx.boot, now())).await?;
+    tracing::warn!(bundle = %name, by = %vetoed.by, "the bundle is vetoed");
+    Ok(true)
+}
+
+/// A bundle's state at this node, for clients.
+///
+/// # Errors
+/// `BUNDLE_NOT_FOUND`, `STORAGE`.
+pub fn proposal(ctx: &BundleContext, name: BundleName) -> Result<v1::Proposal, Refusal> {
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
+    Ok(bundle::encode::proposal_out(ctx, &known))
+}
+
+/// The error for a bundle that fails to load or verify.
+pub fn refusal(e: &BundleVerifyError) -> Refusal {
+    let reason = match e {
+        BundleVerifyError::Oversized { .. } => Reason::Oversized,
+        BundleVerifyError::Signature { .. }
+        | BundleVerifyError::TooFewSignatures { .. }
+        | BundleVerifyError::NoAdmins => Reason::BundleSignatures,
+        BundleVerifyError::Expired { .. } | BundleVerifyError::NotYetValid { .. } => Reason::BundleExpired,
+        BundleVerifyError::Forked { .. } => Reason::BundleForked,
+        BundleVerifyError::Downgraded { .. } => Reason::BundleDowngrade,
+        BundleVerifyError::Nodes(_) | BundleVerifyError::MixedNodeChange { .. } => Reason::BundleRoster,
+        BundleVerifyError::AlreadyActive => Reason::BundleSettled,
+        BundleVerifyError::BrokenChain { .. }
+        | BundleVerifyError::OtherCluster { .. }
+        | BundleVerifyError::OtherDigest { .. } => Reason::BundleChain,
+        _ => Reason::BundleInvalid,
+    };
+    Refusal::new(reason).with("detail", e.to_string().chars().take(DETAIL_MAX_CHARS).collect::<String>())
+}

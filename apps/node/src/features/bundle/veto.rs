@@ -1,0 +1,78 @@
+//! Vetoes bundles for clients. A single node vetoes immediately, and then announces the veto to its peers.
+
+use crate::clock::now;
+use crate::features::bundle::propose::proposal;
+use crate::features::bundle::{self, BundleContext, BundleState, gossip};
+use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
+use prost::Message as _;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::{Action, ClientId, Intent, Reason, Refusal};
+use tally_policy::{changes, revokes_only_from};
+use tally_proto::v1;
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::ClearedPermit;
+use tally_signer::veto::admit_veto;
+
+/// Vetoes a bundle for a client. If this intent was already carried out here, only repeats the answer.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoResponse, Refusal> {
+    let (vetoed, rule) = pipeline::run(&ctx, call.verify(Action::VetoPolicy).await?, admit).await?;
+    let acks = gossip::announce_to_all(&ctx, vetoed).await?;
+    Ok(v1::VetoResponse { proposal: Some(proposal(&ctx, vetoed)?), rule, told: Some(acks) })
+}
+
+fn admit(ctx: &BundleContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
+    let permit = admit_veto(opened, ctx.name(), &ctx.bundle(), now())?;
+    check_may_veto(ctx, permit.operation().bundle, &permit.intent().client)?;
+    Ok((permit, Veto))
+}
+
+struct Veto;
+
+impl Work for Veto {
+    type Context = BundleContext;
+    type Operation = VetoSpec;
+    type Response = (BundleName, String);
+
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
+
+    fn repeat(_: &BundleContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))
+    }
+
+    async fn work(
+        self,
+        ctx: &Arc<BundleContext>,
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
+        let rule = started.rule().to_owned();
+        let vetoed = started.veto(&ctx.boot, now());
+        let _lock = ctx.proposals.write_lock().await;
+        running.complete(vetoed.batch(&ctx.boot, now()), vetoed.message.encode_to_vec()).await?;
+        tracing::warn!(bundle = %vetoed.veto.bundle, "a client has vetoed the bundle");
+        Ok((vetoed.veto.bundle, rule))
+    }
+}
+
+/// Checks that a client may veto a bundle. The node must know the bundle, or a typo could look like a successful veto.
+/// The bundle must not be active or replaced yet. A client cannot veto a bundle that only removes its own rights,
+/// because its keys may have been stolen.
+fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
+    match bundle::of_version(ctx, name.version)? {
+        known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
+        known if known.state.is_open() || known.state == BundleState::Vetoed => {
+            let next = bundle::load_stored(ctx, &name.digest)?;
+            if !revokes_only_from(&changes(&ctx.bundle(), &next), client) {
+                return Ok(());
+            }
+            let detail = "the bundle only removes rights from the requesting client; another client must veto it";
+            Err(Refusal::new(Reason::PolicyDenied).with("detail", detail))
+        }
+        known => Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str())),
+    }
+}

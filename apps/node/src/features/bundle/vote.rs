@@ -1,0 +1,299 @@
+//! Voting on bundles. Casts this node's single vote for the successor of the active bundle, and collects a quorum of
+//! votes.
+//!
+//! A vote is permanent, so a bundle that gets some votes but never a quorum blocks all others. Two rules protect
+//! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
+//! waiting for a lost node can be certified without it, once the operators have declared it gone.
+
+use crate::clock::now;
+use crate::features::bundle::{
+    self, BundleContext, BundleState, KnownBundle, consents, editions, gossip, membership, propose,
+};
+use crate::state::disk::commit;
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tally_audit::event::{BundleEvent, EventBody};
+use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
+use tally_domain::quorum::{RosterChange, quorum_without, required_consenters};
+use tally_domain::reason::Cause;
+use tally_domain::{NodeName, Quorum, Reason, Refusal};
+use tally_policy::{Bundle, SignedBundle};
+
+/// Separates the nodes in an error's `waits_for` text.
+pub const NODE_SEPARATOR: &str = " | ";
+
+/// Maximum length of the text for one missing vote, so that two dozen nodes fit into 8 KiB of metadata.
+const DETAIL_MAX_CHARS: usize = 160;
+
+/// The voting stage of a membership change. Other bundles get a vote at any stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// Nodes only say whether they would vote.
+    #[default]
+    Polling,
+    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a later change.
+    FirstVote,
+    /// A node that is asked to vote checks for itself that enough are willing. Later changes no longer matter.
+    Confirming,
+    /// The collecting node has voted.
+    Voting,
+}
+
+/// A request for a node's vote on a bundle, or for its willingness to vote.
+#[derive(Debug, Clone, Default)]
+pub struct VoteQuery {
+    /// The voting stage.
+    pub stage: Stage,
+    /// Nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
+    pub without: BTreeSet<NodeName>,
+}
+
+/// A node's vote, `None` if it is willing but has not been asked to vote yet, or the reason it is unwilling.
+pub type VoteReply = Result<Option<SignedMessage>, Refusal>;
+
+/// Votes for a bundle with no time lock remaining. The vote is durable before it is returned.
+///
+/// # Errors
+/// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`, `BUNDLE_EDITION`, `NODE_NOT_ACCEPTED`,
+/// `NODE_ALIVE`, `NODE_HOLDS_KEYS`, and as [`propose::learn`].
+pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
+    let _lock = ctx.proposals.write_lock().await;
+    let active = ctx.bundle();
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
+    match known.row.vote.as_deref() {
+        // Repeat the vote even if the bundle is active by now: the asking node may not know that.
+        Some(voted) if known.row.previous != Some(active.digest()) => {
+            return SignedMessage::decode(voted).map(Some).map_err(|_| Reason::Tampered.into());
+        }
+        Some(_) => {}
+        None => may_vote(&known)?,
+    }
+    let next = successor(ctx, name, &active).await?;
+    let change = membership::change(&active, &next)?;
+    let without = &change.removed | &query.without;
+    if without != change.removed {
+        ctx.check_not_fenced()?;
+        editions::check_remaining_nodes(ctx, &active, &without)?;
+        (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))?;
+    }
+    let vote =
+        BundleVote { cluster: ctx.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
+    let statement = vote.sign(ctx.boot.key(), ctx.boot.cert());
+    // The choice of bundle is already durable, and does not depend on which nodes are excluded.
+    if known.row.vote.is_some() {
+        return Ok(Some(statement));
+    }
+    // Check again, because the active bundle or the time may have changed since the bundle was stored.
+    next.check_time(now()).map_err(|e| propose::refusal(&e))?;
+    editions::check(ctx, &active, &next, &vote.excluded)?;
+    if known.vetoes.iter().any(|veto| !change.removed.contains(&veto.by)) {
+        return Err(Reason::BundleVetoed.into());
+    }
+    if !change.is_empty() {
+        check_competing(ctx, name, &active, query.stage).await?;
+        check_willing(ctx, &active, &next, &change, &vote.excluded, query.stage)?;
+        if matches!(query.stage, Stage::Polling | Stage::Confirming) {
+            return Ok(None);
+        }
+    }
+    let unseated = change.removed.into_iter().collect();
+    let write = BundleWrite::Vote {
+        previous: vote.previous,
+        bundle: name,
+        message: statement.encode_to_vec(),
+        removed_nodes: unseated,
+    };
+    let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
+    commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
+    Ok(Some(statement))
+}
+
+async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
+    let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(|_| Reason::Tampered)?;
+    propose::opened(ctx, signed, active).await
+}
+
+fn may_vote(known: &KnownBundle) -> Result<(), Refusal> {
+    match known.state {
+        BundleState::Ready => Ok(()),
+        BundleState::TimeLocked => Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.due.0.to_string())),
+        BundleState::Vetoed => {
+            let by: Vec<_> = known.vetoes.iter().map(|v| v.by.as_str()).collect();
+            Err(Refusal::new(Reason::BundleVetoed).with("vetoed_by", by.join(",")))
+        }
+        state @ (BundleState::Active | BundleState::Replaced | BundleState::Overtaken) => {
+            Err(Refusal::new(Reason::BundleSettled).with("state", state.as_str()))
+        }
+    }
+}
+
+fn check_willing(
+    ctx: &BundleContext,
+    active: &Bundle,
+    next: &Bundle,
+    change: &RosterChange,
+    without: &BTreeSet<NodeName>,
+    stage: Stage,
+) -> Result<(), Refusal> {
+    if change.removed.contains(ctx.name()) {
+        return Err(membership::refused("this machine cannot vote on its own removal"));
+    }
+    ctx.check_not_fenced()?;
+    // A machine still in state sync does not count as a remaining node with full state. The change could also remove
+    // its sync sources.
+    ctx.state_sync.check_finished()?;
+    membership::check(ctx, active, next, change, without)?;
+    let lost_since = match stage {
+        Stage::Polling | Stage::FirstVote => BTreeSet::new(),
+        Stage::Confirming | Stage::Voting => without - &change.removed,
+    };
+    consents::check(ctx, active.roster(), next.roster(), &lost_since)?;
+    change.removed.iter().try_for_each(|peer| consents::check_gone(ctx, active.roster(), peer))
+}
+
+/// Of two competing membership changes, the higher version wins unless the other already has a vote. So all nodes
+/// choose alike, and admins can correct a change by signing another.
+async fn check_competing(
+    ctx: &Arc<BundleContext>,
+    name: BundleName,
+    active: &Arc<Bundle>,
+    stage: Stage,
+) -> Result<(), Refusal> {
+    for rival in bundle::all(ctx)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
+        let version = rival.row.bundle.version;
+        if rival.row.vote.is_some() {
+            return Err(membership::refused(format!(
+                "it has voted for version {version}; sign this change after that one"
+            )));
+        }
+        if matches!(stage, Stage::Polling | Stage::FirstVote)
+            && version > name.version
+            && rival.state == BundleState::Ready
+        {
+            let other = successor(ctx, rival.row.bundle, active).await?;
+            if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
+                return Err(membership::refused(format!(
+                    "version {version} changes nodes too, and the higher number wins"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Collects votes, this node's first, and activates the bundle when there are enough.
+///
+/// # Errors
+/// As [`reply`]; `PARTICIPANTS`, with the nodes that it `waits_for`.
+pub async fn collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), Refusal> {
+    let outcome = try_collect(ctx, name).await;
+    // Another node may have been faster.
+    match bundle::find(ctx, name)?.map(|known| known.state) {
+        Some(BundleState::Active) => Ok(()),
+        _ => outcome,
+    }
+}
+
+async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), Refusal> {
+    let active = ctx.bundle();
+    let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
+    if known.row.vote.is_none() || known.row.previous != Some(active.digest()) {
+        may_vote(&known)?;
+    }
+    let change = RosterChange::between(active.roster(), successor(ctx, name, &active).await?.roster());
+    if !change.is_empty() && known.row.vote.is_none() {
+        // Exclude no further nodes for the first vote. Until then the bundle blocks nothing, and admins can sign a
+        // better one.
+        poll(ctx, name, &VoteQuery::default()).await?;
+    }
+    let declared_gone = &change.removed | &consents::declared_gone(ctx, active.roster());
+    let certificate = match gather_certificate(ctx, name, &active, &change.removed).await {
+        Err(refusal)
+            if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition)
+                && declared_gone != change.removed =>
+        {
+            gather_certificate(ctx, name, &active, &declared_gone).await?
+        }
+        outcome => outcome?,
+    };
+    propose::activate_certified(ctx, &bundle::bytes(ctx, &name.digest)?, &certificate).await?;
+    gossip::announce_to_all(ctx, name).await.map(drop)
+}
+
+/// Answers a peer. Verifies its claim that enough nodes are willing, because a false claim could waste this node's
+/// vote.
+///
+/// # Errors
+/// As [`reply`]; `PARTICIPANTS`.
+pub async fn reply_to_peer(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
+    if query.stage == Stage::Voting {
+        let confirming = VoteQuery { stage: Stage::Confirming, ..query.clone() };
+        // This also checks that the operator has declared gone every node that the peer excludes.
+        if let Some(vote) = reply(ctx, name, &confirming).await? {
+            return Ok(Some(vote));
+        }
+        poll(ctx, name, &confirming).await?;
+    }
+    reply(ctx, name, query).await
+}
+
+/// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
+async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
+    let active = ctx.bundle();
+    let next = successor(ctx, name, &active).await?;
+    let (before, after) = (active.roster(), next.roster());
+    let mut replies = gossip::query_all(ctx, name, query).await?;
+    replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
+    check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
+    // Count lost nodes as willing, because the collecting node has already spent its vote. A new machine that waits for
+    // a lost sync source is better than a permanently blocked bundle chain.
+    replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
+    check_quorum(&required_consenters(before, after), &replies)
+}
+
+async fn gather_certificate(
+    ctx: &Arc<BundleContext>,
+    name: BundleName,
+    active: &Bundle,
+    without: &BTreeSet<NodeName>,
+) -> Result<BundleCertificate, Refusal> {
+    let query = |stage| VoteQuery { stage, without: without.clone() };
+    let own = reply(ctx, name, &query(Stage::FirstVote)).await?;
+    let mut replies = gossip::query_all(ctx, name, &query(Stage::Voting)).await?;
+    replies.insert(ctx.name().clone(), Ok(own));
+    let cluster = ctx.boot.cluster.clone();
+    let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: without.clone() };
+    let counts = |peer: &NodeName, vote: &SignedMessage| {
+        BundleVote::verify(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == expected)
+    };
+    replies.retain(|peer, reply| match reply {
+        Ok(vote) => vote.as_ref().is_some_and(|vote| counts(peer, vote)),
+        Err(_) => true,
+    });
+    check_quorum(&quorum_without(active.roster(), without), &replies)?;
+    Ok(BundleCertificate { votes: replies.into_values().flatten().flatten().collect() })
+}
+
+/// Checks that a quorum has answered yes.
+fn check_quorum(quorum: &Quorum, replies: &BTreeMap<NodeName, VoteReply>) -> Result<(), Refusal> {
+    let missing = quorum.voters().iter().filter_map(|voter| match replies.get(voter) {
+        Some(Ok(_)) => None,
+        None => Some(format!("{voter}: does not answer")),
+        Some(Err(refusal)) => {
+            let detail = refusal.metadata.get("detail").map(|detail| format!(", {detail}")).unwrap_or_default();
+            // Sanitise the peer's text, because it is shown in an admin's terminal.
+            let sanitised = detail.chars().filter(|c| matches!(c, ' '..='z')).take(DETAIL_MAX_CHARS);
+            Some(format!("{voter}: {}{}", refusal.reason.as_str(), sanitised.collect::<String>()))
+        }
+    });
+    let missing: Vec<_> = missing.collect();
+    let (needed, available) = (quorum.votes(), quorum.voters().len() - missing.len());
+    if available >= needed {
+        return Ok(());
+    }
+    let refusal = Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available });
+    Err(refusal.with("waits_for", missing.join(NODE_SEPARATOR)))
+}

@@ -1,0 +1,159 @@
+//! Gives the event reader access to this node's audit log, keys and bundles.
+
+use crate::features::bundle;
+use crate::features::bundle::simulate::evaluation;
+use crate::features::events::EventsContext;
+use crate::features::log::history::first_since;
+use crate::pipeline::request::{content, tenants};
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::facts::Facts;
+use tally_domain::ports::store::RequestOrigin;
+use tally_domain::{
+    Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
+};
+use tally_events::{Filter, Log, Position, Reader, Since};
+use tally_policy::{ApprovalRequirement, Bundle, Decision};
+use tally_signer::evaluate::{self, ApprovalInput};
+use tally_signer::result::SignResult;
+
+/// The number of former bundles that a reader caches, such as that of a pending request and its successor. Loading one
+/// takes tens of milliseconds.
+const BUNDLES_CACHED: usize = 4;
+
+/// The log of one node.
+pub struct NodeLog {
+    ctx: Arc<EventsContext>,
+    /// Cached bundles. `None` marks one that the node does not have: a directory bundle from before its last start.
+    bundles: Vec<(Digest, Option<Arc<Bundle>>)>,
+    /// When each bundle became active, as of the bundle with this digest.
+    activations: Option<(Digest, Vec<(UnixMillis, Digest)>)>,
+}
+
+/// A reader of the node's events.
+pub fn reader(ctx: &Arc<EventsContext>, filter: Filter) -> Reader<NodeLog> {
+    let log = NodeLog { ctx: ctx.clone(), bundles: Vec::new(), activations: None };
+    Reader::new(log, ctx.boot.cluster.clone(), filter)
+}
+
+/// Resolves `since` to a position in this node's audit log.
+///
+/// # Errors
+/// `PARAMETER_RANGE` for a cursor that this node cannot have given; `STORAGE`, `TAMPERED`.
+pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal> {
+    let (name, size) = (ctx.name(), ctx.sinks.outbox.log_end()?);
+    let detail = match since {
+        Since::Time(time) => return first_since(ctx, *time).map(Position::at),
+        Since::Cursor(issuer, _) if issuer != name => {
+            format!("the cursor belongs to {issuer}, but this node is {name}")
+        }
+        Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
+        Since::Cursor(..) => {
+            format!(
+                "the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp"
+            )
+        }
+    };
+    Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
+}
+
+/// Rejects a filter that names an unknown tenant. With such a typo, a ledger would receive no payments.
+///
+/// # Errors
+/// `PARAMETER_RANGE`, `STORAGE`.
+pub fn check_tenants(ctx: &EventsContext, filter: &Filter) -> Result<(), Refusal> {
+    let present = tenants::in_roster(ctx.bundle().roster());
+    for tenant in filter.tenants().filter(|tenant| !present.contains(tenant)) {
+        if ctx.store.requests(tenant, None, 1)?.is_empty() {
+            let detail = format!("the tenant `{tenant}` has no client in the roster and no request on this node");
+            return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
+        }
+    }
+    Ok(())
+}
+
+impl NodeLog {
+    fn active_at(&mut self, at: UnixMillis, active: Digest) -> Result<Digest, Refusal> {
+        if self.activations.as_ref().is_none_or(|(as_of, _)| *as_of != active) {
+            let rows = self.ctx.store.bundles()?.into_iter();
+            // The first bundle has no quorum certificate.
+            let first = |row: &tally_domain::ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
+            let all =
+                rows.filter_map(|row| Some((first(&row).or(row.activated.map(|(_, at)| at))?, row.bundle.digest)));
+            self.activations = Some((active, all.collect()));
+        }
+        let before = self.activations.iter().flat_map(|(_, all)| all).filter(|(since, _)| *since <= at);
+        Ok(before.max_by_key(|(since, _)| *since).map_or(active, |(_, digest)| *digest))
+    }
+}
+
+/// Propagates store errors. Any other error means there is nothing to report, and becomes `None`.
+fn only_store_errors<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    match outcome {
+        Err(refusal) if matches!(refusal.reason, Reason::Storage | Reason::Tampered) => Err(refusal),
+        outcome => Ok(outcome.ok()),
+    }
+}
+
+impl Log for NodeLog {
+    fn entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal> {
+        Ok(self.ctx.sinks.outbox.log_page(from, limit)?)
+    }
+
+    fn origin(&self, tenant: &Tenant, request: RequestId) -> Result<Option<RequestOrigin>, Refusal> {
+        Ok(self.ctx.sinks.outbox.origin(tenant, &request)?)
+    }
+
+    fn tenants_with(&self, request: RequestId) -> Result<Vec<Tenant>, Refusal> {
+        Ok(self.ctx.sinks.outbox.tenants_with(&request)?)
+    }
+
+    fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal> {
+        let active = self.ctx.bundle();
+        let digest = digest.map_or_else(|| self.active_at(at, active.digest()), Ok)?;
+        if digest == active.digest() {
+            return Ok(Some(active));
+        }
+        if let Some((_, cached)) = self.bundles.iter().find(|(cached, _)| *cached == digest) {
+            return Ok(cached.clone());
+        }
+        let opened = only_store_errors(bundle::load_stored(&self.ctx.bundles, &digest))?;
+        self.bundles.truncate(BUNDLES_CACHED - 1);
+        self.bundles.insert(0, (digest, opened.clone()));
+        Ok(opened)
+    }
+
+    fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
+        let facts = content::attached(&self.ctx, intent, &intent.client).and_then(|with_content| {
+            let intent = with_content.as_ref().unwrap_or(intent);
+            self.ctx.with_key(&intent.key, |key| evaluate::decode_payload(edition, intent, key))
+        });
+        Ok(only_store_errors(facts)?.map(|decoded| decoded.facts))
+    }
+
+    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal> {
+        let judged =
+            only_store_errors(evaluation(&self.ctx.bundles, intent, ApprovalInput::None, bundle, at))?.flatten();
+        Ok(match judged.map(|judged| judged.decision) {
+            Some(Decision::NeedsApproval(needs)) => needs,
+            _ => Vec::new(),
+        })
+    }
+
+    fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal> {
+        let Some(stored) = self.ctx.sinks.outbox.result(tenant, &request)? else { return Ok(None) };
+        let SignResult { signed_payload, transaction_id, .. } =
+            SignResult::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?;
+        // Only the result of an EVM transaction is stored with its payload.
+        let of_evm = (!signed_payload.is_empty()).then(|| tally_chains::evm_transaction_hash(&signed_payload));
+        Ok(of_evm.or(Some(transaction_id).filter(|id| !id.is_empty())))
+    }
+
+    fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal> {
+        Ok(self.ctx.sinks.outbox.freeze_scope(name)?)
+    }
+
+    fn owner(&self, key: &KeyName) -> Option<Tenant> {
+        self.ctx.with_key(key, |key| key.tenant().cloned())
+    }
+}

@@ -1,0 +1,292 @@
+//! One sink's thread. Reads a page of the audit log, delivers its events in order, and stores its position.
+//!
+//! The position moves only on acknowledgements and reaches the disk later, so a crash repeats events and loses none.
+
+use super::http::HttpConnection;
+use super::nats::NatsConnection;
+use super::settings::{Settings, Target};
+use super::{NodeLog, StartPosition, reader};
+use crate::clock::now;
+use crate::features::events::EventsContext;
+use crate::features::events::state::{RunningSink, SinkFailure, SinkProgress};
+use crate::pipeline::approval::{find_pending, stored_approvals};
+use crate::randomness::fresh_rng;
+use crate::state::disk::commit;
+use crate::telemetry::metrics::names::{SINK_EVENTS, SINK_FAILURES};
+use anyhow::Context as _;
+use rand::Rng as _;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::ports::store::{SinkRow, Write, WriteBatch};
+use tally_domain::{Reason, Refusal, UnixMillis};
+use tally_events::{CloudEvent, PAGE_ENTRIES, Position, Reader, retry};
+use tally_signer::approval::check_not_rejected;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+/// Timeout for a sink's response: the minimum that Standard Webhooks recommends.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The polling interval for new log entries. The delay is unnoticeable, and lets a busy node send events in batches.
+const POLL: Duration = Duration::from_millis(100);
+
+/// How often a changing position is stored. A crash repeats the events of this interval.
+const SAVE_EVERY: Duration = Duration::from_secs(1);
+
+/// A yielding sink reads its next page after one second, or once the log has grown by two thirds of a page. So it
+/// catches up even on a node that is never idle.
+const GROWTH_MAX: u64 = PAGE_ENTRIES as u64 * 2 / 3;
+const YIELD_MAX: Duration = Duration::from_secs(1);
+const YIELD_POLL: Duration = Duration::from_millis(10);
+
+/// An idle connection is closed before a firewall can silently drop it.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// Added to the thread's niceness. Competing with a signing thread, it gets a tenth of a core (sched(7)).
+const NICE_INCREMENT: i32 = 10;
+
+/// Why an event was not delivered.
+pub(super) struct Failure {
+    /// An error message for the operator.
+    pub(super) fault: String,
+    /// How long the receiver has asked to wait.
+    pub(super) wait: Duration,
+    /// Whether the failure is permanent.
+    pub(super) is_permanent: bool,
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self { fault: format!("{error:#}"), wait: Duration::ZERO, is_permanent: false }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        anyhow::anyhow!("cannot read the audit log: {refusal}").into()
+    }
+}
+
+enum Connection<'a> {
+    Http(HttpConnection<'a>),
+    Nats(Box<NatsConnection<'a>>),
+}
+
+pub(super) struct Publisher {
+    ctx: Arc<EventsContext>,
+    reader: Reader<NodeLog>,
+    row: SinkRow,
+    /// The last stored row, and the time of the last attempt to store one.
+    saved: (SinkRow, Instant),
+    progress: watch::Sender<SinkProgress>,
+}
+
+impl Publisher {
+    /// Starts the thread. First stores the position of a new sink, or of one whose `since` has changed.
+    pub(super) async fn start(
+        ctx: Arc<EventsContext>,
+        settings: Settings,
+        start_position: StartPosition,
+    ) -> anyhow::Result<RunningSink> {
+        let Settings { name, kind, filter, since_text, target, .. } = settings;
+        let outbox = &ctx.sinks.outbox;
+        let stored = outbox.sink(&name)?;
+        let begin = |at: Position, since| SinkRow {
+            name: name.clone(),
+            entry_index: at.entry,
+            slot: at.slot,
+            since,
+            failing_since: None,
+        };
+        let default_row =
+            stored.clone().map_or_else(|| outbox.log_end().map(|end| begin(Position::at(end), String::new())), Ok)?;
+        let (row, mismatch) = match start_position {
+            Ok(Some(at)) => (begin(at, since_text), None),
+            Ok(None) => (SinkRow { since: since_text, ..default_row }, None),
+            Err(fault) => (default_row, Some(Failure { fault, wait: Duration::ZERO, is_permanent: true })),
+        };
+        let next = Position { entry: row.entry_index, slot: row.slot };
+        if stored.as_ref() != Some(&row) {
+            write(&ctx, &row).await.map_err(|refusal| anyhow::anyhow!("{refusal}"))?;
+        }
+        tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(ctx.name()), "the sink has started");
+        [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| ctx.metrics.add(metric, &[name.as_str()], 0));
+        let (progress, progress_rx) = watch::channel(SinkProgress { name, kind, next, oldest: None, failure: None });
+        let (stop, stopped) = watch::channel(false);
+        let this = Self { reader: reader(&ctx, filter), ctx, saved: (row.clone(), Instant::now()), row, progress };
+        let thread =
+            std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
+        Ok(RunningSink { progress: progress_rx, stop, thread: thread.context("cannot start a thread")? })
+    }
+
+    /// Runs the sink. Each connection has its own runtime, so that none of its tasks keeps sending after it is
+    /// abandoned.
+    fn run(mut self, target: &Target, mut failure: Option<Failure>, mut stopped: watch::Receiver<bool>) {
+        // If this is not permitted, the sink runs at normal priority.
+        let _ = rustix::process::nice(NICE_INCREMENT);
+        while !*stopped.borrow() && stopped.has_changed().is_ok() {
+            let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+                tracing::error!(sink = %self.row.name, "cannot create the sink's runtime; check the file descriptor limit");
+                std::thread::sleep(SAVE_EVERY);
+                continue;
+            };
+            failure = runtime.block_on(async {
+                let work = async {
+                    match failure.take() {
+                        None => self.deliver(target).await.err(),
+                        Some(failure) => {
+                            self.back_off(failure).await;
+                            None
+                        }
+                    }
+                };
+                let failure = tokio::select! {
+                    _ = stopped.changed() => None,
+                    failure = work => failure,
+                };
+                self.save().await;
+                failure
+            });
+            runtime.shutdown_background();
+        }
+    }
+
+    /// Delivers over one connection, until that is idle or lost.
+    async fn deliver(&mut self, target: &Target) -> Result<(), Failure> {
+        let (mut connection, mut used) = (None, Instant::now());
+        loop {
+            let from = self.position();
+            let page = self.reader.page(from, u64::MAX)?;
+            if let Some(first) = page.events.first() {
+                self.progress.send_modify(|progress| progress.oldest = Some(first.time));
+                let open = match (connection.take(), target) {
+                    (Some(Connection::Nats(open)), _) if open.is_disconnected() => return Ok(()),
+                    (Some(open), _) => open,
+                    (None, Target::Http(sink)) => Connection::Http(sink.connection()),
+                    (None, Target::Nats(sink)) => Connection::Nats(Box::new(sink.connect().await?)),
+                };
+                self.send(connection.insert(open), &page.events).await?;
+                used = Instant::now();
+            }
+            self.move_to(page.next);
+            self.save_if_due().await;
+            if page.next.entry - from.entry < u64::from(PAGE_ENTRIES) {
+                self.mark_healthy(None);
+                sleep(POLL).await;
+            } else {
+                self.yield_to_requests().await?;
+            }
+            if connection.is_some() && used.elapsed() > IDLE_MAX {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Yields to in-flight requests between two pages of a backlog. A low thread priority is not enough, because it
+    /// does not apply to the kernel's part of a delivery or to a receiver on the same machine.
+    async fn yield_to_requests(&self) -> Result<(), Refusal> {
+        tokio::task::yield_now().await;
+        let (end, until) = (|| self.ctx.sinks.outbox.log_end(), Instant::now() + YIELD_MAX);
+        let enough = end()? + GROWTH_MAX;
+        while self.ctx.inflight().count() > 0 && Instant::now() < until && end()? < enough {
+            sleep(YIELD_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, connection: &mut Connection<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
+        match connection {
+            Connection::Nats(connection) => connection.send(events, |event| self.delivered(event)).await,
+            Connection::Http(connection) => {
+                for event in events {
+                    self.progress.send_modify(|progress| progress.oldest = Some(event.time));
+                    if self.progress.borrow().kind.is_chat() && !self.is_relevant(event) {
+                        self.move_to(event.position.after());
+                        continue;
+                    }
+                    connection.send(event).await?;
+                    self.delivered(event);
+                    self.save_if_due().await;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether an event is still relevant to a chat. After an outage or in a replay, approvers are not notified of
+    /// requests that are no longer pending.
+    fn is_relevant(&self, event: &CloudEvent) -> bool {
+        let Some((tenant, request)) = event.pending_request() else { return true };
+        let pending =
+            find_pending(&self.ctx, tenant, request).and_then(|_| stored_approvals(&self.ctx, tenant, request));
+        pending
+            .and_then(|decisions| check_not_rejected(&decisions))
+            .err()
+            .is_none_or(|refusal| refusal.reason == Reason::Storage)
+    }
+
+    fn delivered(&mut self, event: &CloudEvent) {
+        self.ctx.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
+        self.move_to(event.position.after());
+        self.mark_healthy(Some(event.time));
+    }
+
+    fn mark_healthy(&mut self, oldest: Option<UnixMillis>) {
+        if self.row.failing_since.take().is_some() {
+            tracing::info!(sink = %self.row.name, "the sink has recovered");
+        }
+        self.progress.send_modify(|progress| (progress.failure, progress.oldest) = (None, oldest));
+    }
+
+    /// Waits until the next attempt, or indefinitely if the sink has failed permanently.
+    async fn back_off(&mut self, Failure { fault, wait, is_permanent }: Failure) {
+        let (at, sink) = (now(), self.row.name.clone());
+        let since = *self.row.failing_since.get_or_insert(at);
+        let retry_after_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+        let next_try = retry::next_try(since, at, retry_after_ms, fresh_rng().next_u64()).filter(|_| !is_permanent);
+        match next_try {
+            Some(again) => tracing::warn!(%sink, fault, %again, "delivery to the sink failed and will be retried"),
+            None => tracing::error!(%sink, fault, "the sink is paused; no events are lost; send SIGHUP to resume it"),
+        }
+        self.ctx.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
+        self.save().await;
+        self.progress.send_modify(|progress| {
+            // If the log cannot be read, no event shows the sink's lag, so use the time of the first failure.
+            progress.oldest.get_or_insert(since);
+            progress.failure = Some(SinkFailure { since, fault, next_try });
+        });
+        match next_try {
+            Some(again) => sleep(Duration::from_millis(again.0.saturating_sub(at.0))).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn position(&self) -> Position {
+        Position { entry: self.row.entry_index, slot: self.row.slot }
+    }
+
+    fn move_to(&mut self, next: Position) {
+        (self.row.entry_index, self.row.slot) = (next.entry, next.slot);
+        self.progress.send_modify(|progress| progress.next = next);
+    }
+
+    async fn save_if_due(&mut self) {
+        if self.saved.1.elapsed() >= SAVE_EVERY {
+            self.save().await;
+        }
+    }
+
+    /// Stores the position. If the write fails, the sink continues and repeats more events after a crash.
+    async fn save(&mut self) {
+        if self.saved.0 != self.row {
+            self.saved.1 = Instant::now();
+            if write(&self.ctx, &self.row).await.is_ok() {
+                self.saved.0 = self.row.clone();
+            }
+        }
+    }
+}
+
+async fn write(ctx: &EventsContext, row: &SinkRow) -> Result<(), Refusal> {
+    commit(ctx, WriteBatch { writes: vec![Write::Sink(row.clone())], log_entries: Vec::new() }).await
+}

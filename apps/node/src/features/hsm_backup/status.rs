@@ -1,0 +1,171 @@
+//! Reports the backup state of each key whose home node this is, with a remedy if it is not backed up. Also lists
+//! obsolete files.
+
+use super::writer::BackupWriter;
+use crate::clock::now;
+use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
+use std::collections::HashSet;
+use tally_domain::KekNumber;
+use tally_domain::token::{DomainState, TokenDomain};
+use tally_domain::{DomainName, HsmKeyRecord, KeyName};
+use tally_recovery::drill::Outcome;
+use tally_recovery::hsm_backup::{is_hsm_backup, kind_of};
+use tally_recovery::{Kind, RecoveryError};
+
+/// The lag from which a key counts as not backed up: many rounds, so that a burst of writes raises no alarm.
+const LAG_MAX_MS: u64 = 30_000;
+
+const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
+     everything that depends on this key, and retire this one";
+
+/// The facts about KEKs and token domains that the status shows. Those features depend on this one, so it cannot call
+/// them directly.
+pub trait KeyFacts: Send + Sync {
+    /// The number of a KEK's newest version.
+    fn last_kek_version(&self, kek: &KeyName) -> Option<KekNumber>;
+    /// Describes a token domain, if it is stored on this machine.
+    fn domain(&self, domain: &TokenDomain) -> Option<DomainFacts>;
+}
+
+/// The state of a token domain.
+pub struct DomainFacts {
+    pub state: DomainState,
+    /// False for a one-way domain.
+    pub can_rotate: bool,
+}
+
+/// Publishes the backup task's current state to the node's status.
+pub(super) fn report(writer: &BackupWriter) {
+    let ctx = &writer.ctx;
+    let mut former = ctx.backup.backups().files();
+    former.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
+    let mut own = ctx.hsm_keys.all();
+    own.retain(|held| held.record.home == *ctx.name() && ctx.retirements.get(&held.record.name).is_none());
+    own.retain(|held| domain(writer, &held.record).is_none_or(|domain| domain.state != DomainState::Deleted));
+    for kind in [Kind::Kek, Kind::Domain, Kind::HsmSigningKey] {
+        let item = |record: &HsmKeyRecord| BackupItem {
+            name: record.name.to_string(),
+            version: writer.facts.last_kek_version(&record.name).map_or(1, |number| number.0.into()),
+            state: state(writer, record, &former),
+        };
+        let items = own.iter().map(|held| &*held.record).filter(|record| kind_of(record) == kind).map(item);
+        ctx.backup.backups().report(kind, items.collect(), Vec::new());
+    }
+    ctx.backup.backups().report(Kind::Manifest, Vec::new(), obsolete(writer, &former));
+}
+
+/// The state of a token domain on this machine, and whether its keys can be rotated.
+fn domain(writer: &BackupWriter, record: &HsmKeyRecord) -> Option<DomainFacts> {
+    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == Kind::Domain)?;
+    writer.facts.domain(&TokenDomain { tenant: record.tenant.clone(), name })
+}
+
+fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) -> BackupItemState {
+    let (name, kind) = (&record.name, kind_of(record));
+    let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
+    if writer.ctx.backup.backups().target().is_none() {
+        return missing("the node has no [recovery] in its configuration");
+    }
+    if let Some(fault) = &writer.fault {
+        return missing(fault);
+    }
+    let Some(complete) = writer.complete.get(name) else {
+        let is_due =
+            !writer.ctx.backup.backups().inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
+        return match kind {
+            _ if is_due => missing("the node is writing it"),
+            _ if former.iter().any(|stored| stored.label.name == name.as_str()) => {
+                missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
+            }
+            Kind::HsmSigningKey => BackupItemState::NotExportable {
+                reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}"),
+            },
+            _ => missing("it is not on this machine, nor in the backup directory"),
+        };
+    };
+    if let Err(RecoveryError::FormerKey { needed }) = &complete.recovery_key_check {
+        return missing(&format!(
+            "some of its keys can be decrypted only with the former recovery key {needed}: run `tallyd --restore` \
+             with a grant for that key. If that key is lost: {}",
+            rotation_advice(writer, record).1
+        ));
+    }
+    if !complete.without_copy.is_empty() {
+        let (rotates, advice) = rotation_advice(writer, record);
+        let reason = format!(
+            "no copy of {}, made before the recovery key was configured: {advice}",
+            complete.without_copy.join(", ")
+        );
+        return if rotates { BackupItemState::Missing { reason } } else { BackupItemState::NotExportable { reason } };
+    }
+    match complete.complete_at {
+        Some(made) if now().0.saturating_sub(made.0) <= LAG_MAX_MS => BackupItemState::BackedUp { created_at: made },
+        _ => missing("the backup lags behind the changes"),
+    }
+}
+
+/// Returns whether a key can rotate, and advice on replacing its current keys in the HSM, which cannot be exported
+/// again.
+fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, String) {
+    let name = &record.name;
+    match (kind_of(record), domain(writer, record)) {
+        (Kind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
+        (_, Some(DomainFacts { can_rotate: true, .. })) => (true, format!("`tally domain rotate {name} --shred`")),
+        (_, Some(DomainFacts { can_rotate: false, .. })) => (
+            false,
+            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens"
+                .into(),
+        ),
+        (_, None) => (false, SUCCESSOR_ADVICE.into()),
+    }
+}
+
+/// Lists the files of former machines and former recovery keys. They still contain data that has since been deleted.
+/// They may be destroyed once this machine has a complete backup of their key.
+fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBackup> {
+    if former.is_empty() {
+        return Vec::new();
+    }
+    let key = writer.ctx.backup.backups().key_id().map(|key| key.to_string());
+    let drill = writer
+        .ctx
+        .backup
+        .backups()
+        .inventory()
+        .drill
+        .1
+        .as_ref()
+        .map(|drill| (drill.outcome, drill.recovery_key.clone()));
+    let is_drilled = drill == key.map(|key| (Outcome::Passed, key));
+    // A restore from an older copy does not replace the newest backup.
+    let newest = super::restore::newest_manifest(&writer.machine, former);
+    let restores = writer.ctx.vault_store.restores().unwrap_or_default().into_iter();
+    let from_newest: HashSet<KeyName> =
+        restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
+    let is_replaced = |stored: &StoredBackup| {
+        let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
+        // A grant for copies under a former recovery key is made from the files under that key.
+        let same_key = Some(stored.recovery_key) == writer.ctx.backup.backups().key_id();
+        let complete = writer
+            .complete
+            .get(&name)
+            .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
+        let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
+        let is_saved = writer.fault.is_none() && complete.is_some_and(|complete| complete.complete_at.is_some());
+        is_saved || writer.ctx.retirements.get(&name).is_some()
+    };
+    let all_replaced = former.iter().filter(|stored| stored.label.kind != Kind::Manifest).all(is_replaced);
+    let obsolete = |stored: &StoredBackup| {
+        let may_destroy = if stored.label.kind == Kind::Manifest { all_replaced } else { is_replaced(stored) };
+        let reason = if writer.machine.matches_label(&stored.label) {
+            "under a former recovery key"
+        } else {
+            "of a former machine"
+        };
+        let keep = (!may_destroy).then(|| {
+            "this machine has no complete backup that replaces it, or no drill has verified its new recovery key".into()
+        });
+        ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep }
+    };
+    former.iter().map(obsolete).collect()
+}

@@ -1,0 +1,131 @@
+//! Maintains KEKs in the background: destroys versions that are due for destruction, and copies keys to the standby
+//! HSM. A frozen KEK is skipped until the freeze is lifted.
+
+use crate::clock::now;
+use crate::features::kek::KekContext;
+use crate::features::kek::state::Transfer;
+use crate::state::backoff::Backoff;
+use crate::state::disk::commit;
+use std::sync::Arc;
+use std::time::Instant;
+use tally_domain::ports::hsm::HsmError;
+use tally_domain::{KekEvent, KekState, KekVersion, KeyName, Refusal};
+use tally_signer::kek::destroy_batch;
+
+/// Maximum keys copied in one round. Each copy takes a few milliseconds and must not delay the rest of the round.
+const TRANSFERS_MAX: usize = 32;
+
+/// The KEK maintenance task, with the backoff state that it carries between rounds.
+#[derive(Default)]
+pub struct KekMaintenance {
+    destructions: Backoff,
+    transfers: Backoff,
+}
+
+impl KekMaintenance {
+    /// Runs one round. Failed work is retried in later rounds, with backoff.
+    pub async fn round(&mut self, ctx: &Arc<KekContext>) {
+        if self.destructions.is_due(Instant::now()) {
+            self.destroy_due(ctx).await;
+        }
+        if self.transfers.is_due(Instant::now()) {
+            self.transfer(ctx).await;
+        }
+    }
+
+    async fn destroy_due(&mut self, ctx: &Arc<KekContext>) {
+        for (kek, version) in ctx.keks.all() {
+            let due = match version.state {
+                KekState::PendingDestruction { at } => at <= now(),
+                KekState::Destroying => true,
+                KekState::Enabled | KekState::Disabled | KekState::Destroyed => false,
+            };
+            if !due || ctx.freezes.ledger().check(&kek).is_err() {
+                continue;
+            }
+            if let Err(error) = destroy_version(ctx, &kek, version).await {
+                if self.destructions.record_failure(&error, Instant::now()) {
+                    tracing::error!(kek = %kek, version = %version.number, error, "cannot destroy a KEK version yet; retrying");
+                }
+                return;
+            }
+        }
+        if self.destructions.record_success() {
+            tracing::info!("all KEK versions due for destruction have been destroyed");
+        }
+    }
+
+    async fn transfer(&mut self, ctx: &Arc<KekContext>) {
+        for _ in 0..TRANSFERS_MAX {
+            let unfrozen = |kek: &KeyName| ctx.freezes.ledger().check(kek).is_ok();
+            let Some(transfer) = ctx.keks.untransferred(unfrozen) else { break };
+            let (kek, version) = (transfer.kek.clone(), transfer.version.number);
+            match copy_to_standby(ctx, transfer).await {
+                Ok(()) if self.transfers.record_success() => {
+                    tracing::info!("the standby HSM accepts KEK versions again")
+                }
+                Ok(()) => {}
+                Err(error) => {
+                    if self.transfers.record_failure(&error.to_string(), Instant::now()) {
+                        tracing::warn!(kek = %kek, version = %version, %error, "cannot copy the KEK version to the standby HSM yet; retrying");
+                    }
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records
+/// completion. The sequence is repeated after a crash, which is safe because destroying a missing key succeeds.
+async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
+    let _changing = ctx.keks.change_lock().await;
+    // The destruction may have been cancelled while this task waited for the lock.
+    let current = ctx.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
+    let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
+    let reason_of = |refusal: Refusal| refusal.reason.as_str().to_owned();
+    let version = apply_event(ctx, kek, version, KekEvent::Destroying).await.map_err(reason_of)?;
+    if version.state != KekState::Destroying {
+        return Ok(());
+    }
+    // The freeze may have come after the write above; it still stops the destruction.
+    ctx.freezes.ledger().check(kek).map_err(reason_of)?;
+    ctx.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
+    ctx.keks.mark_transferred(version.id);
+    apply_event(ctx, kek, version, KekEvent::Destroyed).await.map_err(reason_of)?;
+    tracing::info!(kek = %kek, version = %version.number, "the KEK version was destroyed");
+    Ok(())
+}
+
+/// Stores an event of a version and returns the new version, or the old one if the event does not apply to it.
+async fn apply_event(
+    ctx: &Arc<KekContext>,
+    kek: &KeyName,
+    version: KekVersion,
+    event: KekEvent,
+) -> Result<KekVersion, Refusal> {
+    let Some((batch, next)) = destroy_batch(kek, &version, event, &ctx.boot, now()) else { return Ok(version) };
+    commit(ctx, batch).await?;
+    ctx.keks.put(kek, next, None);
+    Ok(next)
+}
+
+/// Copies a key to the standby HSM and compares the check values.
+async fn copy_to_standby(ctx: &Arc<KekContext>, transfer: Transfer) -> Result<(), HsmError> {
+    let Transfer { kek, version, wrapped } = transfer;
+    match ctx.hsm.replicate_kek(version.id, wrapped).await {
+        Ok(check_value) if check_value == version.check_value => {
+            tracing::info!(kek = %kek, version = %version.number, "the KEK version was copied to the standby HSM");
+        }
+        Ok(check_value) => {
+            tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby HSM holds a different key under this ID");
+        }
+        // No suitable standby HSM is configured. Only a restart can change that.
+        Err(error @ HsmError::Configuration { .. }) => {
+            tracing::warn!(kek = %kek, version = %version.number, %error, "the KEK version is in only one HSM");
+        }
+        Err(error) => return Err(error),
+    }
+    ctx.keks.mark_transferred(version.id);
+    Ok(())
+}

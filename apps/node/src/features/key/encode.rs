@@ -1,0 +1,141 @@
+//! Converts keys and KEKs to the wire types that clients see.
+
+use crate::net::wire::signed_message_out;
+use crate::state::hsm_keys::HsmKeyEntry;
+use crate::state::keys::KeyEntry;
+use tally_chains::bitcoin::{self, AddressType};
+use tally_chains::{Wallet, solana};
+use tally_domain::key::KeyCertificate;
+use tally_domain::ports::store::KekVersionRow;
+use tally_domain::{
+    Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, Network, PublicKey, Purpose, Scheme,
+};
+use tally_policy::Bundle;
+use tally_proto::v1;
+
+/// A threshold key as clients see it.
+pub fn key_out(held: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
+    let record = &held.record;
+    let (scheme, root, chain_code) = (record.scheme, &record.public_key, &record.chain_code);
+    let (xpub, evm_address) = match scheme {
+        Scheme::EcdsaSecp256k1 => (tally_mpc::xpub(root, chain_code), tally_chains::evm_address(root)),
+        Scheme::Taproot => (tally_mpc::xpub(root, chain_code), Ok(String::new())),
+        Scheme::Ed25519 => (Ok(String::new()), Ok(String::new())),
+    };
+    let own = tally_mpc::derive(scheme, root, chain_code, &DerivationPath::default());
+    v1::Key {
+        name: record.name.to_string(),
+        scheme: record.scheme.as_str().into(),
+        purpose: record.purpose.as_str().into(),
+        exact_purpose: String::new(),
+        t: record.threshold.t().into(),
+        n: record.threshold.n().into(),
+        epoch: record.epoch.0,
+        state: held.state.as_str().into(),
+        participants: record.participants.iter().map(ToString::to_string).collect(),
+        public_key: own.map(|own| own.public_key).unwrap_or_default(),
+        xpub: xpub.unwrap_or_default(),
+        evm_address: evm_address.unwrap_or_default(),
+        certificate: certificate.map(|c| c.signed_records.iter().map(signed_message_out).collect()).unwrap_or_default(),
+        backing: Backing::Threshold.as_str().into(),
+        home: String::new(),
+        pem: String::new(),
+        check_value: String::new(),
+        chain_code: chain_code.0.to_vec(),
+        backup: String::new(),
+        not_backed_up_at: Vec::new(),
+        network: String::new(),
+    }
+}
+
+/// A key in an HSM as clients see it.
+pub fn hsm_key_out(held: &HsmKeyEntry) -> v1::Key {
+    let record = &held.record;
+    let (public_key, pem, check_value) = match &record.material {
+        Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
+        Material::Kek { check_value, .. } => (Vec::new(), String::new(), check_value.to_string()),
+        Material::Tokens { .. } => (Vec::new(), String::new(), String::new()),
+    };
+    v1::Key {
+        name: record.name.to_string(),
+        scheme: record.algorithm().into(),
+        purpose: record.purpose.as_str().into(),
+        exact_purpose: String::new(),
+        t: 1,
+        n: 1,
+        epoch: 0,
+        state: held.state().as_str().into(),
+        participants: vec![record.home.to_string()],
+        public_key,
+        xpub: String::new(),
+        evm_address: evm_address(record),
+        certificate: certificate_statements(held),
+        backing: Backing::Hsm.as_str().into(),
+        home: record.home.to_string(),
+        pem,
+        check_value,
+        chain_code: Vec::new(),
+        backup: String::new(),
+        not_backed_up_at: Vec::new(),
+        network: String::new(),
+    }
+}
+
+/// A KEK as clients see it. Only its home node knows the versions.
+pub fn kek_out(held: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
+    v1::Kek {
+        name: held.record.name.to_string(),
+        home: held.record.home.to_string(),
+        state: held.state().as_str().into(),
+        versions: versions.iter().map(kek_version_out).collect(),
+        certificate: certificate_statements(held),
+    }
+}
+
+fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
+    let version = &row.version;
+    v1::KekVersion {
+        number: version.number.0,
+        state: version.state.as_str().into(),
+        id: version.id.0.to_vec(),
+        check_value: version.check_value.to_string(),
+        made_at_ms: version.created_at.0,
+        destroy_at_ms: match version.state {
+            KekState::PendingDestruction { at } => at.0,
+            _ => 0,
+        },
+        wraps: row.wraps,
+        replicable: row.transfer.is_some(),
+    }
+}
+
+fn certificate_statements(held: &HsmKeyEntry) -> Vec<v1::Statement> {
+    held.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_out).collect()
+}
+
+/// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.
+pub fn evm_address(record: &HsmKeyRecord) -> String {
+    match (record.purpose, record.public_key().and_then(PublicKey::secp256k1_compressed)) {
+        (Purpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
+        _ => String::new(),
+    }
+}
+
+/// The addresses of a wallet's account on the key's network, if it is a key for transactions of Bitcoin or Solana.
+pub fn addresses(bundle: &Bundle, key: &KeyName, purpose: Purpose, wallet: Option<Wallet>) -> Vec<v1::ChainAddress> {
+    let all = || {
+        let wallet = wallet.filter(|_| purpose == Purpose::Transaction)?;
+        let main = wallet.main_network();
+        let network = bundle.network_of(key).map_or(Some(main), Network::of_chain).filter(|own| own.main() == main)?;
+        let public_key = wallet.key_at(&wallet.account)?;
+        let one =
+            |kind: &str, address| v1::ChainAddress { chain: network.chain().into(), r#type: kind.into(), address };
+        let of_bitcoin =
+            |kind: &AddressType| Some(one(kind.as_str(), bitcoin::address(&public_key, *kind, network).ok()?));
+        match main {
+            Network::Solana => Some(vec![one("", solana::address(&public_key))]),
+            _ => AddressType::of(wallet.scheme).iter().map(of_bitcoin).collect(),
+        }
+    };
+    all().unwrap_or_default()
+}

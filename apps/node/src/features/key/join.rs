@@ -1,0 +1,66 @@
+//! Takes part in threshold key generations that other nodes lead. This node admits each request independently.
+
+use crate::features::bundle;
+use crate::features::key::{self, KeyContext};
+use crate::net::{deadline, wire};
+use crate::pipeline::{self, Request};
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::key::KeyState;
+use tally_domain::{NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tracing::Instrument as _;
+
+/// Handles a proposal to create a key. Joins the session, or returns the quorum certificate if one exists.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn propose_key(
+    ctx: &Arc<KeyContext>,
+    leader: NodeName,
+    proposal: v1::ProposeKeyRequest,
+) -> Result<v1::ProposeKeyResponse, Refusal> {
+    bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
+    let (request, guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
+    if let Some(held) = ctx.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
+        return key::certificate_for(ctx, &request.opened, &held);
+    }
+    let permit = pipeline::join(ctx, &request, key::admit).await?;
+    let members = key::members(ctx)?;
+    let proposed: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
+    if members.names().iter().map(NodeName::as_str).ne(proposed) {
+        return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
+    }
+    deadline::check()?;
+    let slot = ctx.sign.sessions().open(wire::session(&proposal.session)?, &members)?;
+    let ctx = ctx.clone();
+    let work = async move {
+        let outcome = key::participate(&ctx, slot, members, permit).await;
+        if let Err(failed) = outcome {
+            tracing::warn!(reason = failed.refusal.reason.as_str(), "key generation failed");
+        }
+        drop(guard);
+    };
+    tokio::spawn(work.instrument(tracing::Span::current()));
+    Ok(v1::ProposeKeyResponse { certificate: Vec::new() })
+}
+
+/// Returns the quorum certificate of an active key to a peer.
+///
+/// # Errors
+/// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
+pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
+    let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
+    // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
+    if let Some(certificate) = ctx.retirements.get(&name).and_then(|_| ctx.hsm_keys.get(&name)?.certificate) {
+        return Ok(v1::FetchKeyResponse {
+            certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
+        });
+    }
+    let row = ctx.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
+    let active = ctx.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
+    let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
+    let certificate =
+        tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;
+    Ok(v1::FetchKeyResponse { certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect() })
+}

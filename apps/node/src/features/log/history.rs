@@ -1,0 +1,174 @@
+//! Reads the history of requests from this node's own audit log.
+
+use crate::net::deadline;
+use crate::state::Core;
+use tally_audit::event::{BucketSnapshot, Event, EventBody, Origin, Verdict};
+use tally_domain::dsse::{Envelope, content_digest};
+use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
+
+/// Audit log entries read from the store in one batch.
+const BATCH: u32 = 256;
+
+/// A log entry about a request.
+pub struct RequestEntry {
+    /// The entry's index in the audit log.
+    pub index: u64,
+    /// When it was written.
+    pub time: UnixMillis,
+    /// The request's tenant.
+    pub tenant: Tenant,
+    /// The request's id.
+    pub request: RequestId,
+    /// The event that the entry records.
+    pub event: RequestEvent,
+}
+
+/// An event in the history of a request.
+pub enum RequestEvent {
+    /// The node decided on it.
+    Decided(Box<LoggedDecision>),
+    /// An approver approved or rejected it.
+    Approval(Box<(Approval, Envelope)>),
+    /// It was signed, or carried out by the home node of a token domain.
+    Completed,
+}
+
+/// One decision.
+pub struct LoggedDecision {
+    /// The client or node that sent the intent.
+    pub from: Option<Origin>,
+    /// Digest of the intent.
+    pub digest: Digest,
+    /// The intent, unless it is too far back in the log.
+    pub intent: Option<Intent>,
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The bundle that decided.
+    pub bundle: Digest,
+    /// A summary of what the node decoded.
+    pub summary: String,
+    /// How much of the limits was used.
+    pub limits: Vec<BucketSnapshot>,
+}
+
+/// A received intent.
+struct ReceivedIntent {
+    digest: Digest,
+    envelope: Envelope,
+    from: Origin,
+}
+
+/// Passes each log entry about a request, from time `since` and before index `end`, to `visit` until it returns
+/// `false`.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`, and the errors of `visit`.
+pub fn scan_requests(
+    ctx: &Core,
+    since: UnixMillis,
+    end: u64,
+    mut visit: impl FnMut(RequestEntry) -> Result<bool, Refusal>,
+) -> Result<(), Refusal> {
+    let mut next = first_since(ctx, since)?;
+    // The log has an intent just before the decision on it.
+    let mut last: Option<ReceivedIntent> = None;
+    while next < end {
+        let count = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
+        let entries = ctx.store.log_entries(next, count)?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        for (index, bytes) in (next..).zip(&entries) {
+            let event = Event::from_entry(bytes).map_err(|_| Reason::Tampered)?;
+            if let Some(entry) = to_entry(index, event, &mut last)
+                && !visit(entry)?
+            {
+                return Ok(());
+            }
+        }
+        next += entries.len() as u64;
+    }
+    Ok(())
+}
+
+/// Returns the number of entries in the audit log.
+///
+/// # Errors
+/// `STORAGE`.
+pub fn size(ctx: &Core) -> Result<u64, Refusal> {
+    Ok(ctx.store.log_size()?)
+}
+
+fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Option<RequestEntry> {
+    let time = event.time;
+    let (tenant, request, request_event) = match event.body {
+        EventBody::IntentReceived { envelope, from, .. } => {
+            *last = Some(ReceivedIntent { digest: content_digest(&envelope), envelope, from });
+            return None;
+        }
+        EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
+            let received = last.as_ref().filter(|received| received.digest == intent_digest);
+            let logged = LoggedDecision {
+                from: received.map(|received| received.from.clone()),
+                digest: intent_digest,
+                intent: received.and_then(|received| Intent::read_unverified(&received.envelope).ok()),
+                verdict,
+                bundle,
+                summary,
+                limits,
+            };
+            (tenant, request_id, RequestEvent::Decided(Box::new(logged)))
+        }
+        EventBody::ApproverDecided { approval: envelope } => {
+            let approval = Approval::read_checked(&envelope).ok()?;
+            (approval.tenant.clone(), approval.request_id, RequestEvent::Approval(Box::new((approval, envelope))))
+        }
+        EventBody::Completed { tenant, request_id, .. } => (tenant, request_id, RequestEvent::Completed),
+        EventBody::TokensUsed(used) => (used.cause.tenant, used.cause.request_id, RequestEvent::Completed),
+        _ => return None,
+    };
+    Some(RequestEntry { index, time, tenant, request, event: request_event })
+}
+
+/// Returns the rule under which this node permitted a completed request, or an empty string if no permit was logged
+/// shortly before completion. The search goes back only by the maximum call duration, because a request that waited for
+/// approvers may be a day old.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn permitting_rule(ctx: &Core, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
+    let row = ctx.store.request(tenant, &request)?.ok_or(Reason::Tampered)?;
+    let mut last = String::new();
+    let longest_ms = u64::try_from(deadline::CALL_MAX.as_millis()).unwrap_or(u64::MAX);
+    let since = row.reserved_id.at.max(row.updated_at.minus(longest_ms));
+    scan_requests(ctx, since, size(ctx)?, |entry| {
+        let more = entry.time <= row.updated_at;
+        if more
+            && entry.tenant == *tenant
+            && entry.request == request
+            && let RequestEvent::Decided(logged) = entry.event
+            && let Verdict::Permitted { rule } = logged.verdict
+        {
+            last = rule;
+        }
+        Ok(more)
+    })?;
+    Ok(last)
+}
+
+/// Returns the index of the first entry at or after `since`. Entries are ordered by the node's clock, which allows a
+/// binary search.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn first_since(ctx: &Core, since: UnixMillis) -> Result<u64, Refusal> {
+    let (mut low, mut high) = (0, size(ctx)?);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        let entries = ctx.store.log_entries(middle, 1)?;
+        let entry = entries.first().ok_or(Reason::Tampered)?;
+        let time = Event::from_entry(entry).map_err(|_| Reason::Tampered)?.time;
+        if time < since { low = middle + 1 } else { high = middle }
+    }
+    Ok(low)
+}

@@ -1,0 +1,189 @@
+//! Replays past requests under a draft bundle. Each request is evaluated once, at the time of its effective decision
+//! and with the approvals and rejections that it had. Requests are replayed in log order, so that the draft's limits
+//! fill as they would have.
+
+mod timeline;
+mod windows;
+
+use crate::features::bundle::simulate::{buckets_out, codes, evaluation, missing, rules};
+use crate::features::log::LogContext;
+use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
+use crate::net::caller::Caller;
+use crate::pipeline::request::auditors::check_still_auditor;
+use std::sync::Arc;
+use tally_audit::event::BucketSnapshot;
+use tally_domain::reservation::horizon_ms;
+use tally_domain::{Reason, Refusal, UnixMillis};
+use tally_policy::Bundle;
+use tally_proto::v1;
+use tally_proto::v1::replay_response::Part;
+use tally_signer::evaluate::{ApprovalInput, Evaluation};
+use timeline::{Outcome, Timeline, collect_timelines};
+use tokio::sync::mpsc;
+use tonic::Status;
+use windows::Windows;
+
+/// The assumptions of a replay, which are shown with its result.
+const ASSUMPTIONS: [&str; 5] = [
+    "Each request is decided once, at the time and with the intent of its effective decision in this node's audit log.",
+    "The draft's limits are charged in log order, including requests signed before the start time. A request that \
+     the draft permits is charged if it was originally signed or was originally not permitted.",
+    "A charge is released after the limit's window plus the time that a reservation outlasts it. Failed attempts \
+     reserved budget at the time, but are not charged in the replay.",
+    "Each approver would approve or reject the same requests under the draft.",
+    "The replay excludes requests that this node never received, and key wrapping with KEKs.",
+];
+
+/// The draft's decision on a request.
+struct DraftDecision {
+    outcome: Outcome,
+    exhausted: Vec<v1::LimitCharge>,
+    missing: Vec<String>,
+}
+
+struct Replay<'a> {
+    ctx: &'a LogContext,
+    draft: &'a Bundle,
+    windows: Windows,
+    counts: v1::ReplayCounts,
+}
+
+/// Sends each decision that the draft changes, for as long as the caller is an auditor, and returns the counts. This
+/// blocks, so it needs a thread of its own.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`; `ACL`, `UNKNOWN_CLIENT` when the caller is no longer an auditor.
+pub fn replay(
+    ctx: &LogContext,
+    draft: &Arc<Bundle>,
+    since: UnixMillis,
+    caller: &Caller,
+    out: &mpsc::Sender<Result<v1::ReplayResponse, Status>>,
+) -> Result<v1::ReplayCounts, Refusal> {
+    let counts = replay_with(ctx, draft, since, |change| {
+        check_still_auditor(ctx, caller)?;
+        Ok(out.blocking_send(Ok(v1::ReplayResponse { part: Some(Part::Change(change)) })).is_ok())
+    })?;
+    check_still_auditor(ctx, caller).map(|()| counts)
+}
+
+/// Passes each decision that the draft changes to `on_change`, until that returns `false`. This blocks.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`, and the errors of `on_change`.
+pub fn replay_with(
+    ctx: &LogContext,
+    draft: &Arc<Bundle>,
+    since: UnixMillis,
+    mut on_change: impl FnMut(v1::ReplayChange) -> Result<bool, Refusal>,
+) -> Result<v1::ReplayCounts, Refusal> {
+    let longest_ms = draft.limit_summaries().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
+    // Fix the end now, so that later log entries do not change any request's history.
+    let (from, end) = (since.minus(longest_ms), history::size(ctx)?);
+    let timelines = collect_timelines(ctx, from, end)?;
+    let mut replay = Replay { ctx, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
+    scan_requests(ctx, from, end, |entry| {
+        let timeline = timelines.get(&(entry.tenant.clone(), entry.request));
+        let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else {
+            return Ok(true);
+        };
+        replay.replay_request(&entry, timeline, entry.time >= since).map_or(Ok(true), &mut on_change)
+    })?;
+    let assumes = ASSUMPTIONS.map(str::to_owned).to_vec();
+    Ok(v1::ReplayCounts { assumes, ..replay.counts })
+}
+
+impl Replay<'_> {
+    /// Replays one request. It fills the draft's limits in any case, but is counted only if `is_reported`.
+    fn replay_request(
+        &mut self,
+        entry: &RequestEntry,
+        timeline: &Timeline,
+        is_reported: bool,
+    ) -> Option<v1::ReplayChange> {
+        let RequestEvent::Decided(logged) = &entry.event else { return None };
+        let original = timeline.outcome(logged);
+        let now = self.decide_under_draft(entry, logged, timeline, original.as_ref());
+        if !is_reported {
+            return None;
+        }
+        self.counts.requests += 1;
+        let (Some(original), Some(now)) = (original, now) else {
+            self.counts.skipped += 1;
+            return None;
+        };
+        // The log names the nearest rule of a denial, and the draft only rules that forbid: the two cannot be compared.
+        let same_rule = original.verdict == "deny" || original.rule.is_empty() || original.rule == now.outcome.rule;
+        if original.label() == now.outcome.label() && same_rule {
+            self.counts.unchanged += 1;
+            return None;
+        }
+        match now.outcome.permissiveness().cmp(&original.permissiveness()) {
+            std::cmp::Ordering::Less => self.counts.tightened += 1,
+            std::cmp::Ordering::Greater => self.counts.loosened += 1,
+            std::cmp::Ordering::Equal => self.counts.otherwise += 1,
+        }
+        Some(v1::ReplayChange {
+            time_ms: entry.time.0,
+            tenant: entry.tenant.to_string(),
+            request_id: entry.request.0.to_vec(),
+            summary: logged.summary.clone(),
+            was: original.label(),
+            was_rule: original.rule,
+            now: now.outcome.label(),
+            now_rule: now.outcome.rule,
+            limits: now.exhausted,
+            missing: now.missing,
+        })
+    }
+
+    fn decide_under_draft(
+        &mut self,
+        entry: &RequestEntry,
+        logged: &LoggedDecision,
+        timeline: &Timeline,
+        original: Option<&Outcome>,
+    ) -> Option<DraftDecision> {
+        let (approved, rejected) = timeline.approvers(logged.digest, entry.time);
+        let approvals = ApprovalInput::Assumed { approved: &approved, rejected: &rejected };
+        let denied = |reason: Reason| Outcome { verdict: "deny", reason: reason.as_str().into(), rule: String::new() };
+        let evaluation = match evaluation(&self.ctx.bundles, logged.intent.as_ref()?, approvals, self.draft, entry.time)
+        {
+            Ok(evaluation) => evaluation?,
+            // The draft's roster no longer has the client: that is a denial, too.
+            Err(refused) if refused.reason == Reason::UnknownClient => {
+                return Some(DraftDecision {
+                    outcome: denied(refused.reason),
+                    exhausted: Vec::new(),
+                    missing: Vec::new(),
+                });
+            }
+            Err(_) => return None,
+        };
+        let (verdict, reason) = codes(&evaluation.decision);
+        if verdict == "permit" {
+            let exhausted = self.charge_limits(
+                entry.time,
+                &evaluation,
+                timeline.signed || original.is_none_or(|original| original.verdict != "permit"),
+            );
+            if !exhausted.is_empty() {
+                let exhausted = buckets_out(Some(self.draft), &evaluation.buckets, &exhausted);
+                return Some(DraftDecision { outcome: denied(Reason::VelocityLimit), exhausted, missing: Vec::new() });
+            }
+        }
+        let reason = reason.map(|r| r.as_str().into()).unwrap_or_default();
+        let outcome = Outcome { verdict, reason, rule: rules(&evaluation.decision).join(",") };
+        Some(DraftDecision { outcome, exhausted: Vec::new(), missing: missing(&evaluation.decision) })
+    }
+
+    /// Charges the draft's limits if all have enough budget. Returns the buckets that do not.
+    fn charge_limits(&mut self, at: UnixMillis, evaluation: &Evaluation, should_charge: bool) -> Vec<BucketSnapshot> {
+        let mut usage = self.windows.usage(&evaluation.charges, &evaluation.claimant, at);
+        usage.retain(|bucket| bucket.available_at.is_some());
+        if usage.is_empty() && should_charge {
+            self.windows.charge(&evaluation.charges, &evaluation.claimant, at);
+        }
+        usage
+    }
+}

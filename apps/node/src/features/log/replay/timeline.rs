@@ -1,0 +1,129 @@
+//! Collects each request's history from the audit log: its effective decision, whether it was signed, and its approvals
+//! and rejections. These are known only once the log has been read to its end.
+
+use crate::features::log::LogContext;
+use crate::features::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
+use std::collections::{BTreeSet, HashMap};
+use tally_audit::event::Verdict;
+use tally_domain::approval;
+use tally_domain::{Approval, ApproverName, Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
+
+/// A decision that can be compared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// `permit`, `deny` or `needs-approval`.
+    pub verdict: &'static str,
+    /// The reason's code.
+    pub reason: String,
+    /// The rule.
+    pub rule: String,
+}
+
+impl Outcome {
+    /// Converts a logged verdict. Returns `None` if the bundle's rules were not evaluated.
+    fn of(verdict: &Verdict) -> Option<Self> {
+        let (verdict, reason, rule) = match verdict {
+            Verdict::Permitted { rule } => ("permit", String::new(), rule.clone()),
+            Verdict::Refused { reason, rule, .. } => {
+                let verdict = match Reason::parse(reason)? {
+                    Reason::PolicyDenied
+                    | Reason::StatementMissing
+                    | Reason::TxOpaque
+                    | Reason::BundleExpired
+                    | Reason::VelocityLimit
+                    | Reason::Rejected => "deny",
+                    Reason::ApprovalsRequired => "needs-approval",
+                    _ => return None,
+                };
+                (verdict, reason.clone(), rule.clone())
+            }
+        };
+        Some(Self { verdict, reason, rule })
+    }
+
+    /// Ranks the verdict. A higher number is more permissive.
+    pub fn permissiveness(&self) -> u8 {
+        match self.verdict {
+            "permit" => 2,
+            "needs-approval" => 1,
+            _ => 0,
+        }
+    }
+
+    /// Verdict and reason.
+    pub fn label(&self) -> String {
+        if self.reason.is_empty() { self.verdict.into() } else { format!("{} {}", self.verdict, self.reason) }
+    }
+}
+
+/// The history of one request.
+pub struct Timeline {
+    /// The log index of the effective decision: the last one made by a rule, or else the first.
+    pub decision_index: u64,
+    by_rule: bool,
+    /// Whether it was signed, as far as this node knows.
+    pub signed: bool,
+    approvals: Vec<Approval>,
+}
+
+impl Timeline {
+    /// Returns the approvers who had approved and those who had rejected an intent at `at`. Expired approvals are
+    /// excluded.
+    pub fn approvers(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<ApproverName>, BTreeSet<ApproverName>) {
+        let by = |verdict| {
+            let counts = move |approval: &&Approval| {
+                let is_valid = approval.expires_at > at || verdict == approval::Verdict::Reject;
+                approval.verdict == verdict && approval.intent_digest == intent && is_valid
+            };
+            self.approvals.iter().filter(counts).map(|approval| approval.approver.clone()).collect()
+        };
+        (by(approval::Verdict::Approve), by(approval::Verdict::Reject))
+    }
+
+    /// The request's outcome. A rejection is final, whether or not anyone asked again.
+    pub fn outcome(&self, logged: &LoggedDecision) -> Option<Outcome> {
+        let rejects = |approval: &Approval| {
+            approval.verdict == approval::Verdict::Reject && approval.intent_digest == logged.digest
+        };
+        if !self.signed && self.approvals.iter().any(rejects) {
+            let reason = Reason::Rejected.as_str().into();
+            return Some(Outcome { verdict: "deny", reason, rule: String::new() });
+        }
+        Outcome::of(&logged.verdict)
+    }
+
+    fn record_decision(&mut self, index: u64, logged: &LoggedDecision) {
+        let by_rule = Outcome::of(&logged.verdict).is_some();
+        if by_rule || !self.by_rule {
+            self.decision_index = if by_rule { index } else { self.decision_index.min(index) };
+            self.by_rule |= by_rule;
+        }
+    }
+}
+
+/// Returns the history of every request with a logged decision from `since` on.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn collect_timelines(
+    ctx: &LogContext,
+    since: UnixMillis,
+    end: u64,
+) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
+    let mut all: HashMap<(Tenant, RequestId), Timeline> = HashMap::new();
+    scan_requests(ctx, since, end, |RequestEntry { index, tenant, request, event, .. }| {
+        let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {
+            decision_index: u64::MAX,
+            by_rule: false,
+            signed: false,
+            approvals: Vec::new(),
+        });
+        match event {
+            RequestEvent::Decided(logged) => timeline.record_decision(index, &logged),
+            RequestEvent::Approval(approval) => timeline.approvals.push(approval.0),
+            RequestEvent::Completed => timeline.signed = true,
+        }
+        Ok(true)
+    })?;
+    Ok(all)
+}

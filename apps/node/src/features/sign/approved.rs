@@ -1,0 +1,141 @@
+//! Signs approved requests. The node that the client asked leads; if it does not, another share-holder takes over.
+
+use crate::clock::now;
+use crate::features::sign::SignContext;
+use crate::pipeline::approval::{DecodedRequest, check_open, decode_row, stored_approvals};
+use crate::pipeline::request::{decisions, offload_for_row};
+use crate::pipeline::state::approvals::{RequestName, SigningFailure};
+use crate::state::disk::commit;
+use crate::timings::timings;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::ports::store::PendingApprovalRow;
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{NodeName, Refusal};
+use tally_signer::approval::ApprovalState;
+use tracing::Instrument as _;
+
+/// Maintains requests that wait for approvals: ends expired ones, asks again under a new bundle, signs approved ones.
+pub async fn maintain_pending(ctx: &Arc<SignContext>) {
+    let rows = match ctx.store.pending_approvals() {
+        Ok(rows) => rows,
+        Err(error) => {
+            return tracing::warn!(
+                reason = Refusal::from(error).reason.as_str(),
+                "cannot read the requests that are pending approval"
+            );
+        }
+    };
+    ctx.approvals().track_only(&rows.iter().map(name).collect::<Vec<_>>());
+    for row in &rows {
+        let outcome = if now() > row.expires_at.plus(CLOCK_TOLERANCE_MS) {
+            decisions::log_expired(ctx, row).await
+        } else if row.bundle != ctx.bundle().digest() {
+            offload_for_row(ctx, row, restart_approval(ctx, row)).await
+        } else {
+            Ok(())
+        };
+        match outcome {
+            Ok(()) => lead_if_approved(ctx, row).await,
+            Err(refusal) => {
+                tracing::warn!(request = %row.request, reason = refusal.reason.as_str(), "cannot update a pending request");
+            }
+        }
+    }
+}
+
+fn name(row: &PendingApprovalRow) -> RequestName {
+    (row.tenant.clone(), row.request)
+}
+
+/// Asks for approvals again after a change of the bundle: those given under the former one are void.
+async fn restart_approval(ctx: &Arc<SignContext>, row: &PendingApprovalRow) -> Result<(), Refusal> {
+    if check_open(ctx, &row.tenant, row.request, &stored_approvals(ctx, &row.tenant, row.request)?).is_err() {
+        return Ok(());
+    }
+    let decoded = decode_row(ctx, row).await?;
+    let _lock = ctx.approvals().write_lock().await;
+    commit(ctx, decoded.policy_query().pending_batch(&ctx.bundle(), &row.owner, &ctx.boot, now())).await?;
+    ctx.approvals().mark_changed(&name(row));
+    Ok(())
+}
+
+/// Leads a request if it has enough approvals and it is this node's turn.
+pub async fn lead_if_approved(ctx: &Arc<SignContext>, row: &PendingApprovalRow) {
+    let name = name(row);
+    if !ctx.approvals().is_review_due(&name) {
+        return;
+    }
+    let review = async {
+        let decoded = decode_row(ctx, row).await?;
+        let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+        let open = check_open(ctx, &row.tenant, row.request, &approvals).is_ok();
+        let approved =
+            open && decoded.policy_query().approval_state(&ctx.bundle(), &approvals, now()) == ApprovalState::Approved;
+        Ok::<_, Refusal>((decoded, approved))
+    };
+    let (decoded, approved) = match offload_for_row(ctx, row, review).await {
+        Ok(reviewed) => reviewed,
+        Err(refusal) => {
+            tracing::debug!(request = %row.request, reason = refusal.reason.as_str(), "cannot decode a pending request");
+            return;
+        }
+    };
+    let Some(since) = ctx.approvals().set_ready(&name, approved) else { return };
+    let Some(lead_delay) = lead_delay(ctx, &decoded, &row.owner) else {
+        // Another node may have completed the request while this one was unreachable. A peer responds with the result
+        // when the request is announced again. The home node of a token domain waits for its client instead.
+        if !is_home(ctx, &decoded) {
+            ctx.approvals().schedule_resend(&name);
+        }
+        return;
+    };
+    if ctx.approvals().begin_leading(&name, since + lead_delay) {
+        tokio::spawn(lead(ctx.clone(), decoded, name, row.owner.clone()));
+    }
+}
+
+fn is_home(ctx: &SignContext, decoded: &DecodedRequest) -> bool {
+    ctx.hsm_keys.get(&decoded.opened().intent().key).is_some_and(|held| held.record.home == *ctx.name())
+}
+
+/// How long after the last approval this node leads the request; `None` if it cannot.
+fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, owner: &NodeName) -> Option<Duration> {
+    let me = ctx.name();
+    match decoded {
+        DecodedRequest::Hsm(subject) => (subject.record().home == *me).then_some(Duration::ZERO),
+        // A card number or token goes only to the client, which calls again once the request is approved.
+        DecodedRequest::Tokens(_) => None,
+        // The client must confirm an irreversible operation by calling again, and needs each node's response.
+        DecodedRequest::KeyRetirement(..) | DecodedRequest::Shares(..) => None,
+        DecodedRequest::Threshold(subject) => {
+            let holders = &subject.record().participants;
+            if !holders.contains(me) {
+                return None;
+            }
+            let owned = holders.contains(owner);
+            let after = holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
+            let rank = after.map_or(0, |at| at + usize::from(owned));
+            Some(timings().takeover.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
+        }
+    }
+}
+
+async fn lead(ctx: Arc<SignContext>, decoded: DecodedRequest, name: RequestName, owner: NodeName) {
+    let opened = decoded.opened().clone();
+    let origin =
+        if owner == *ctx.name() { Origin::Client(opened.intent().client.clone()) } else { Origin::Peer(owner) };
+    let span = tracing::info_span!("approved", request = %name.1);
+    let outcome = super::sign_verified(&ctx, opened, origin).instrument(span).await;
+    match outcome {
+        Ok(_) => {
+            ctx.approvals().end_leading(&name, None);
+            tracing::info!(request = %name.1, "signed an approved request");
+        }
+        Err(refusal) if ctx.approvals().end_leading(&name, Some(SigningFailure::of(&refusal, now()))) => {
+            tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "cannot sign an approved request");
+        }
+        Err(_) => {}
+    }
+}

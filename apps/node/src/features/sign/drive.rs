@@ -1,0 +1,390 @@
+//! Drives a session state machine of `tally-signer`. Feeds it events, carries out its actions in order, and aborts it
+//! when its peers are silent for too long.
+
+mod exit;
+mod machine;
+
+use super::pending_checks::{self, CheckMarker, MarkedSlot};
+use crate::clock::now;
+use crate::features::backup;
+use crate::features::sign::SignContext;
+use crate::features::sign::sessions::{SessionHandle, SessionKey};
+use crate::net::cpu_burst::QueuedBurst;
+use crate::net::links::PEER_MESSAGE_MAX_BYTES;
+use crate::net::wire::reply;
+use crate::pipeline::limits;
+use crate::randomness;
+use crate::state::disk::{commit, failpoint};
+use crate::state::inbox::Inbound;
+use crate::telemetry::metrics::names;
+use crate::telemetry::stages::StageTimer;
+use exit::AbortedSession;
+pub use machine::SessionMachine;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::hsm::HsmError;
+use tally_domain::ports::store::Write;
+use tally_domain::{KeyName, NodeName, Reason, Refusal};
+use tally_mpc::{KeyShare, Presigned};
+use tally_proto::v1;
+use tally_signer::keygen_session::SealRequest;
+use tally_signer::presign::{self, PresignSession};
+use tally_signer::reservations::BucketConflict;
+use tally_signer::result::SignResult;
+pub use tally_signer::session::FailedSession;
+use tally_signer::session::{self, Action, Failure, SessionError};
+use tally_signer::sign_session::{Event, SignInputs, SignSession};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tracing::Instrument as _;
+
+/// A running session, with what it needs of the node.
+struct Driver<M: SessionMachine> {
+    ctx: Arc<SignContext>,
+    slot: SessionHandle,
+    mark: Option<CheckMarker>,
+    key: KeyName,
+    members: Vec<NodeName>,
+    my_index: u8,
+    machine: M,
+    conflicts: Vec<BucketConflict>,
+    stages: StageTimer,
+    started_at: Instant,
+    /// Deadline of the present stage, if it has one.
+    stage_deadline: Option<Instant>,
+    /// Whether a test has made this node fall silent here.
+    silent: bool,
+}
+
+/// Runs a session about `key` to its end. Whatever must be durable is written before it is sent. The caller may drop
+/// this future at any moment; a ban is kept even then.
+///
+/// # Errors
+/// [`FailedSession`].
+pub async fn drive<M: SessionMachine>(
+    ctx: &Arc<SignContext>,
+    marked: MarkedSlot,
+    key: KeyName,
+    my_index: u8,
+    members: Vec<NodeName>,
+    machine: M,
+    first: Vec<Action<M::Output>>,
+) -> Result<M::Output, FailedSession> {
+    let (conflicts, stages) = (Vec::new(), StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0));
+    let (ctx, MarkedSlot { slot, mark }) = (ctx.clone(), marked);
+    let mut drive = Driver {
+        ctx,
+        slot,
+        mark,
+        key,
+        members,
+        my_index,
+        machine,
+        conflicts,
+        stages,
+        started_at: Instant::now(),
+        stage_deadline: None,
+        silent: false,
+    };
+    let mut actions = VecDeque::from(first);
+    loop {
+        let cleanup = match drive.next(&mut actions).await {
+            Ok(Next::Done(output)) => return Ok(output),
+            Ok(Next::Event(event)) => match drive.step(event).await? {
+                Ok((after, more)) => {
+                    drive = after;
+                    actions.extend(more);
+                    continue;
+                }
+                Err(cleanup) => cleanup,
+            },
+            Err(error) => drive.end(&error),
+        };
+        return Err(cleanup.await.unwrap_or_else(|_| shut_down()));
+    }
+}
+
+/// Starts a signing session, and runs it as [`drive`] does.
+pub(super) async fn drive_signature(
+    ctx: &Arc<SignContext>,
+    slot: MarkedSlot,
+    start: SignInputs,
+    presigned: Option<Presigned>,
+) -> Result<SignResult, FailedSession> {
+    let (me, names) = (start.members.me().get(), start.members.names());
+    let key = start.reserved.permit().subject().intent().key.clone();
+    let (session, actions) = match presigned {
+        Some(presigned) => SignSession::start_presigned(start, presigned),
+        None => SignSession::start(start, &mut randomness::fresh_rng()),
+    };
+    drive(ctx, slot, key, me, names, session, actions).await
+}
+
+/// Starts a session that makes presignatures, and runs it as [`drive`] does.
+pub(super) async fn drive_presigning(
+    ctx: &Arc<SignContext>,
+    slot: MarkedSlot,
+    start: presign::PresignInputs,
+) -> Result<(), FailedSession> {
+    let (key, me, names) = (start.record.name.clone(), start.members.me().get(), start.members.names());
+    let (session, actions) = PresignSession::start(start, &mut randomness::fresh_rng());
+    drive(ctx, slot, key, me, names, session, actions).await
+}
+
+/// Logs and counts a failure of this kind of session.
+pub(super) fn report(ctx: &SignContext, kind: &str, failure: &Failure) {
+    let Failure { refusal, culprits, missing, .. } = failure;
+    tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), ?culprits, ?missing, "session failed");
+    ctx.metrics.count(&names::SESSION_FAILURES, &[kind, refusal.reason.as_str()]);
+    culprits.iter().for_each(|peer| ctx.metrics.count(&names::BLAME, &[peer.as_str()]));
+    missing.iter().for_each(|peer| ctx.metrics.count(&names::MISSING, &[peer.as_str()]));
+}
+
+/// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
+fn shut_down() -> FailedSession {
+    Refusal::new(Reason::SessionAborted).into()
+}
+
+/// The task that ends a session; it runs to its end even if nobody awaits it.
+type CleanupTask = JoinHandle<FailedSession>;
+
+enum OwnedEvent {
+    Message(NodeName, Vec<u8>),
+    Persisted(tally_signer::PersistId),
+    Vote(SignedMessage),
+    NoVote(NodeName, Refusal),
+}
+
+enum Next<O> {
+    Event(OwnedEvent),
+    Done(O),
+}
+
+impl<M: SessionMachine> Driver<M> {
+    /// Does what the session asked for, in order, until there is an event for it or it is done.
+    async fn next(&mut self, actions: &mut VecDeque<Action<M::Output>>) -> Result<Next<M::Output>, SessionError> {
+        while let Some(action) = actions.pop_front() {
+            // A session that is done has nothing left to protect from a banned member.
+            if !matches!(action, Action::Done(_)) {
+                self.check_no_ban()?;
+            }
+            match action {
+                Action::Send { to, bytes } => self.send(to, bytes),
+                Action::Persist { id, batch } => {
+                    // A session votes only after all of its checks have passed.
+                    let committed = if batch.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
+                        pending_checks::commit_and_remove(&self.ctx, batch, &mut self.mark).await
+                    } else {
+                        commit(&self.ctx, batch).await
+                    };
+                    committed.map_err(SessionError::Own)?;
+                    return Ok(Next::Event(OwnedEvent::Persisted(id)));
+                }
+                Action::RequestVotes { voters, envelope, approvals, body } => {
+                    let request = limits::vote_request(&self.ctx, &envelope, &approvals, body);
+                    limits::request_votes(&self.ctx, &self.slot.outbox, voters, &request);
+                }
+                Action::Seal(request) => {
+                    let sealed = seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
+                    actions.extend(self.machine.sealed(sealed, now()));
+                }
+                Action::Done(output) => return Ok(Next::Done(output)),
+            }
+        }
+        self.next_inbound().await.map(Next::Event)
+    }
+
+    /// Ends the session if a member has been banned for its key.
+    fn check_no_ban(&self) -> Result<(), SessionError> {
+        match self.ctx.bans.find_banned(&self.key, &self.members) {
+            Some(peer) => Err(SessionError::Banned { peer }),
+            None => Ok(()),
+        }
+    }
+
+    fn receive_deadline(&mut self) -> Instant {
+        let now = Instant::now();
+        match self.machine.stage_timeout() {
+            Some(longest) => *self.stage_deadline.get_or_insert(now + longest),
+            None => {
+                self.stage_deadline = None;
+                now + M::SILENCE_TIMEOUT
+            }
+        }
+    }
+
+    /// Waits for the next message of a member or answer of a voter, until the stage's deadline.
+    async fn next_inbound(&mut self) -> Result<OwnedEvent, SessionError> {
+        let receive_deadline = self.receive_deadline();
+        loop {
+            let (stage, missing) = self.machine.waiting_for();
+            let inbound = tokio::select! {
+                biased;
+                peer = self.ctx.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
+                refusal = self.ctx.checks.wait_for_shutdown(), if self.mark.is_some() => return Err(SessionError::Own(refusal)),
+                inbound = tokio::time::timeout_at(receive_deadline, self.slot.inbox.recv()) => inbound,
+            };
+            match inbound {
+                Ok(Some(Inbound::Message(from, bytes))) => return Ok(OwnedEvent::Message(from, bytes)),
+                Ok(Some(Inbound::Vote(vote))) => return Ok(OwnedEvent::Vote(vote)),
+                Ok(Some(Inbound::NoVote(voter, refusal, found))) => {
+                    self.conflicts.extend(found);
+                    return Ok(OwnedEvent::NoVote(voter, refusal));
+                }
+                Ok(Some(Inbound::Unreachable(peer))) if missing.contains(&peer) => {
+                    return Err(SessionError::Silent { missing: vec![peer], stage });
+                }
+                Ok(Some(Inbound::Unreachable(_))) => {}
+                Ok(None) | Err(_) => return Err(SessionError::Silent { missing, stage }),
+            }
+        }
+    }
+
+    /// Runs one turn: passes an event to the state machine and catches any panic. Unless the turn is cheap, it runs on
+    /// a blocking thread. A failure ends the session within the turn, because the driver may have been dropped
+    /// meanwhile and a ban must not be lost with it.
+    async fn step(
+        self,
+        event: OwnedEvent,
+    ) -> Result<Result<(Self, Vec<Action<M::Output>>), CleanupTask>, FailedSession> {
+        let locks = match &self.mark {
+            Some(mark) => mark.begin_check().await,
+            None => Ok(Vec::new()),
+        };
+        let locks = match locks {
+            Ok(locks) => locks,
+            Err(error) => return Ok(Err(self.end(&error))),
+        };
+        let (span, turn, is_light) = (tracing::Span::current(), QueuedBurst::new(), self.machine.is_cheap());
+        let turn = move || {
+            // The locks are released after `end` has put a ban in force.
+            let (_locks, _entered) = (locks, span.entered());
+            let (mut this, turn) = (self, turn.start());
+            let is_low_priority = this.machine.is_low_priority() && this.started_at.elapsed() < LOW_PRIORITY_MAX;
+            let machine = &mut this.machine;
+            let event = match &event {
+                OwnedEvent::Message(from, bytes) => Event::Message { from, bytes },
+                OwnedEvent::Persisted(id) => Event::Persisted(*id),
+                OwnedEvent::Vote(vote) => Event::Vote(vote.clone()),
+                OwnedEvent::NoVote(voter, refusal) => Event::NoVote { voter: voter.clone(), why: refusal.clone() },
+            };
+            let handle = || {
+                let mut rng = randomness::reseed_for_round().map_err(SessionError::Own)?;
+                machine.handle(event, now(), &mut rng)
+            };
+            let outcome =
+                if is_low_priority { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
+            let stage = this.machine.waiting_for().0;
+            // The wait time of a low-priority turn does not indicate overload.
+            if !is_low_priority {
+                this.ctx.load.record_cpu_burst(turn.finish());
+            }
+            this.stages.enter(stage);
+            match outcome.unwrap_or(Err(SessionError::Crashed { stage })) {
+                Ok(actions) => Ok((this, actions)),
+                Err(error) => Err(this.end(&error)),
+            }
+        };
+        if is_light {
+            // Yield first, so that the turn's wait time still measures the node's load.
+            tokio::task::yield_now().await;
+            return Ok(turn());
+        }
+        tokio::task::spawn_blocking(turn).await.map_err(|_| shut_down())
+    }
+
+    fn send(&mut self, to: NodeName, mut bytes: Vec<u8>) {
+        let stage = self.machine.waiting_for().0;
+        self.silent |= failpoint::is_silenced(stage);
+        if self.silent {
+            return;
+        }
+        failpoint::corrupt_if_set(stage, &mut bytes);
+        let (ctx, session, from) = (self.ctx.clone(), self.slot.key, self.my_index);
+        let (report, key) = (self.slot.outbox.clone(), self.key.clone());
+        let work = async move {
+            if deliver(&ctx, &key, &to, session, from, bytes).await.is_err() {
+                // The session may have ended meanwhile, and then needs no report.
+                let _ = mpsc::Sender::try_send(&report, Inbound::Unreachable(to));
+            }
+        };
+        tokio::spawn(work.in_current_span());
+    }
+
+    /// Ends the session. Any ban is in force when this returns. A separate task then makes the final writes and
+    /// notifies the other members.
+    fn end(self, error: &SessionError) -> CleanupTask {
+        let Self { ctx, slot, mut mark, key, members, my_index, machine, conflicts, silent, .. } = self;
+        mark.iter_mut().for_each(|mark| mark.record_failure(error));
+        let failure = machine.fail(error, now());
+        report(&ctx, M::NAME, &failure);
+        let abort = (!silent).then(|| M::abort_message(&failure));
+        let others = members.into_iter().filter(|member| member != ctx.name()).collect();
+        let exit = AbortedSession { ctx, slot, mark, key, my_index, abort };
+        tokio::spawn(session::end(exit, failure, others, conflicts).in_current_span())
+    }
+}
+
+/// Maximum time for which a session runs at low priority. On a persistently busy machine, it would otherwise exceed its
+/// peers' silence timeout.
+const LOW_PRIORITY_MAX: Duration = Duration::from_secs(10);
+
+/// Niceness added for a low-priority turn, which then gets a third of the CPU time of each signing thread (sched(7)).
+/// With a tenth, a change of shares on a busy machine misses its deadline.
+const NICE_INCREMENT: i32 = 5;
+
+/// Runs `work` at low priority on a new thread. On Linux, niceness is per thread and cannot be lowered again
+/// (setpriority(2)).
+fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Result<T> {
+    let work = || {
+        // Where that is refused, the work runs at the usual priority.
+        let _ = rustix::process::nice(NICE_INCREMENT);
+        work()
+    };
+    std::thread::scope(|scope| match std::thread::Builder::new().spawn_scoped(scope, work) {
+        Ok(thread) => thread.join(),
+        Err(error) => Err(Box::new(error) as _),
+    })
+}
+
+/// Delivers one message of a session about `key`, unless the peer is banned for that key before the message is through.
+///
+/// # Errors
+/// When the peer is banned, cannot be reached or does not take it.
+pub async fn deliver(
+    ctx: &Arc<SignContext>,
+    key: &KeyName,
+    to: &NodeName,
+    session: SessionKey,
+    from: u8,
+    message: Vec<u8>,
+) -> Result<(), Refusal> {
+    if message.len() > PEER_MESSAGE_MAX_BYTES {
+        return Err(Reason::Oversized.into());
+    }
+    let log_entry = ctx.last_log_entry();
+    let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: log_entry };
+    tokio::select! {
+        biased;
+        _ = ctx.bans.wait_for_ban(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
+        outcome = ctx.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => outcome.map(|_| ()),
+    }
+}
+
+async fn seal(ctx: &Arc<SignContext>, request: SealRequest) -> Result<Vec<u8>, Refusal> {
+    if ctx.backup.backups().target().is_some() {
+        let bare = KeyShare::from_bytes(&request.share).map_err(|_| Reason::Bug)?.bare();
+        backup::share(&ctx.backup, &request.record, &bare).await?;
+    }
+    match ctx.hsm.create_sealing_key(request.id).await {
+        // An existing key is left from an earlier attempt of the same request, which failed before all nodes had signed
+        // the record. The share that it encrypted is worthless.
+        Ok(()) | Err(HsmError::KeyExists { .. }) => {}
+        Err(error) => return Err(reply::from_hsm_error(&error)),
+    }
+    ctx.hsm.seal(request.id, request.aad.0.to_vec(), request.share).await.map_err(|e| reply::from_hsm_error(&e))
+}

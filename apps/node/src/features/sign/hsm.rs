@@ -1,0 +1,76 @@
+//! Signs with a key in this node's own HSM.
+
+use crate::clock::now;
+use crate::features::sign::SignContext;
+use crate::net::wire::reply;
+use crate::pipeline::state::last_signed::SigningRole;
+use crate::pipeline::{self, Request, RunningRequest, Work};
+use crate::state::hsm_keys::HsmKeyEntry;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::{Intent, Reason, Refusal};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
+use tally_signer::request::ClearedPermit;
+
+/// Signs for a client and returns the encoded result. The same intent always gets the same bytes. A signature leaves
+/// the node only after it is stored. After a crash before that, the HSM signs again.
+///
+/// # Errors
+/// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
+pub async fn sign(
+    ctx: &Arc<SignContext>,
+    opened: VerifiedIntent,
+    origin: Origin,
+    held: HsmKeyEntry,
+) -> Result<Vec<u8>, Refusal> {
+    let admit = |ctx: &SignContext, opened, _: Option<&[u8]>| {
+        let key = (&*held.record, held.state());
+        Ok((admit_hsm_sign(opened, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, SignInHsm))
+    };
+    pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), opened, origin }, admit).await
+}
+
+struct SignInHsm;
+
+impl Work for SignInHsm {
+    type Context = SignContext;
+    type Operation = HsmSignRequest;
+    type Response = Vec<u8>;
+
+    /// The caller applies one timeout to both threshold and HSM signatures.
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
+
+    fn repeat(_: &SignContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok(Some(result.to_vec()))
+    }
+
+    async fn work(
+        self,
+        ctx: &Arc<SignContext>,
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
+        let Intent { tenant, request_id, key, .. } = started.intent();
+        if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
+            let detail = "this node's previous machine has signed the request; fetch the result from another node";
+            return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
+        }
+        let key = key.clone();
+        let subject = started.operation();
+        let mut signatures = Vec::new();
+        for job in subject.jobs().iter() {
+            let signature = ctx.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
+            signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
+        }
+        let completed = started.complete(signatures).inspect_err(|_| {
+            tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
+        })?;
+        running.record(completed.batch(&ctx.boot, now())).await?;
+        ctx.record_signature(&key, SigningRole::Leader);
+        let result = completed.to_bytes();
+        running.announce_if_approved(&result);
+        Ok(result)
+    }
+}

@@ -1,0 +1,124 @@
+//! Handles calls from a leading node: verifies the intent, lets `tally_signer::member` decide, and encodes the
+//! response.
+
+use super::drive::drive_signature;
+use super::host::NodeHost;
+use super::messages;
+use crate::features::bundle;
+use crate::features::shares::epochs;
+use crate::features::sign::SignContext;
+use crate::net::wire;
+use crate::pipeline::limits;
+use crate::pipeline::request::{self, offload};
+use crate::pipeline::state::last_signed::SigningRole;
+use std::sync::Arc;
+use tally_audit::event::Origin;
+use tally_domain::{Attempt, Epoch, NodeName, Refusal};
+use tally_proto::v1;
+use tally_signer::member::{self, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
+use tracing::Instrument as _;
+
+/// Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn propose_sign(
+    ctx: &Arc<SignContext>,
+    leader: NodeName,
+    request: v1::ProposeSignRequest,
+) -> Result<v1::ProposeSignResponse, Refusal> {
+    ctx.check_signer()?;
+    bundle::leader_bundle::check(&ctx.bundles, &leader, &request.bundle_digest).await?;
+    let attempt = Attempt(request.attempt);
+    member::check_attempt_number(attempt)?;
+    let approvals = wire::envelopes_in(request.approvals);
+    let opened =
+        request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    tracing::Span::current().record("request", opened.intent().request_id.to_string());
+    epochs::check_same(&ctx.shares, &leader, &opened.intent().key, Epoch(request.epoch.max(1))).await?;
+    let proposal = Proposal {
+        session: wire::session(&request.session)?,
+        attempt,
+        signers: request.signers,
+        reservations: request.claims,
+        abandonments: request.abandonments.into_iter().map(wire::signed_message_in).collect(),
+        pooled: messages::presigned_in(ctx, &leader, &request.presignature, request.offer)?,
+    };
+    let mut response = v1::ProposeSignResponse::default();
+    match offload(ctx, opened.intent(), member::join(&NodeHost::new(ctx), leader, &opened, &proposal)).await? {
+        ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
+        ProposalResponse::Signed(reply) => {
+            (response.offer, response.partial) = (Some(messages::offer_out(ctx, &reply.offer)), reply.partial);
+        }
+        ProposalResponse::PresignatureMissing => response.out_of_stock = true,
+        ProposalResponse::Completed(result) => response.result = result,
+        ProposalResponse::Conflict(conflicts) => response.in_the_way = limits::conflicts_out(&conflicts),
+    }
+    Ok(response)
+}
+
+/// Runs this node's side of a session.
+async fn participate(
+    ctx: Arc<SignContext>,
+    JoinedSession { guards: held, inbox: slot, start, presigned }: JoinedSession<NodeHost>,
+) {
+    tracing::info!(attempt = start.attempt.0, "joins");
+    let key = start.reserved.permit().subject().intent().key.clone();
+    // The driver has logged the failure and told the other members.
+    if drive_signature(&ctx, slot, start, presigned).await.is_ok() {
+        ctx.record_signature(&key, SigningRole::Participant);
+    }
+    drop(held);
+}
+
+/// Handles a request from a leader or a home node for this node's vote on a limit reservation.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn vote(
+    ctx: &Arc<SignContext>,
+    leader: NodeName,
+    request: v1::VoteRequest,
+) -> Result<v1::VoteResponse, Refusal> {
+    ctx.check_same_bundle(&leader, &request.bundle_digest)?;
+    let approvals = wire::envelopes_in(request.approvals);
+    let opened =
+        request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
+    tracing::Span::current().record("request", opened.intent().request_id.to_string());
+    let host = NodeHost::new(ctx);
+    let vote_request = member::begin_vote(&host, &opened, &request.vote)?;
+    if vote_request.body.home().is_some() {
+        let vote = limits::home::vote(ctx, &leader, &opened, &vote_request.body, request.told);
+        return offload(ctx, opened.intent(), vote).await;
+    }
+    epochs::catch_up_if_signers_differ(&ctx.shares, &leader, &opened.intent().key, &vote_request.body.signers).await;
+    let key = request::get_or_fetch_key(ctx, &leader, &opened.intent().key).await;
+    Ok(match offload(ctx, opened.intent(), member::vote(&host, leader, &opened, key, vote_request)).await? {
+        VoteOutcome::Vote(vote) => v1::VoteResponse {
+            vote: Some(wire::signed_message_out(&vote)),
+            in_the_way: Vec::new(),
+            leaf: ctx.last_log_entry(),
+        },
+        VoteOutcome::Conflict(conflicts) => {
+            v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None }
+        }
+    })
+}
+
+/// Reports this node's attempts at a request.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn recover(
+    ctx: &Arc<SignContext>,
+    peer: NodeName,
+    request: v1::RecoverRequest,
+) -> Result<v1::RecoverResponse, Refusal> {
+    let opened = request::verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    // A report does not reserve the request ID. With its old share, this node could still sign a request that it has
+    // just reported as unknown.
+    epochs::check_not_behind(&ctx.shares, &peer, &opened.intent().key, Epoch(request.epoch)).await?;
+    let reports = member::report(&NodeHost::new(ctx), &opened).await?;
+    let attempts = reports.attempts.into_iter().map(messages::report_out).collect();
+    Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: ctx.last_log_entry() })
+}

@@ -1,0 +1,221 @@
+//! Single calls to one of this node's token domains. One write batch stores the caller, the decision and the outcome
+//! before the client gets a response.
+
+mod tasks;
+
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::issue::{Card, card, subject};
+use crate::features::vault::state::LoadedDomain;
+use crate::features::vault::{self, VaultContext};
+use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::ports::store::tokens::TokenRow;
+use tally_domain::reason::Class;
+use tally_domain::token::CardToken;
+use tally_domain::{Action, Digest, Intent, Reason, Refusal, SecretBytes, Subject};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::{ClearedPermit, Permit};
+use tally_signer::tokens::{admit_token, check_commitment};
+use tally_tokenization::lifecycle::{NotUsable, StoredLifecycle, TokenLifecycle};
+use tally_tokenization::pan::Form;
+use tally_tokenization::{Call as Order, TokenCall};
+use tasks::Worker;
+
+/// The data sent alongside an intent. The intent contains only a salted commitment to it.
+pub struct AttachedCard {
+    /// The commitment's salt.
+    salt: Vec<u8>,
+    /// The card number; empty if the call has none.
+    card: SecretBytes,
+    /// The subject that the card belongs to; empty if there is none.
+    subject: String,
+}
+
+impl AttachedCard {
+    /// Takes the fields out of a message.
+    pub fn new(salt: Vec<u8>, card: Vec<u8>, subject: String) -> Self {
+        Self { salt, card: SecretBytes::new(card), subject }
+    }
+
+    /// Checks the data against the commitment `commitment`, and reads the subject.
+    fn subject(&self, commitment: &Digest) -> Result<Option<Subject>, Refusal> {
+        let subject = subject(&self.subject)?;
+        check_commitment(commitment, &self.salt, self.card.expose(), subject.as_ref())?;
+        Ok(subject)
+    }
+
+    /// Checks the data against the commitment `commitment`, and reads the card.
+    fn card(&self, commitment: &Digest) -> Result<Card, Refusal> {
+        self.subject(commitment)?;
+        card(self.card.expose(), &self.subject)
+    }
+}
+
+/// Carries out a client's call, as `action` says.
+///
+/// # Errors
+/// A [`Refusal`]; `HOME_NODE` when another node has the domain.
+pub async fn call(
+    ctx: Arc<VaultContext>,
+    call: Call,
+    action: Action,
+    attached: AttachedCard,
+) -> Result<Reply, Refusal> {
+    pipeline::run(&ctx, call.verify(action).await?, move |ctx, opened, previous| {
+        admit(ctx, opened, previous, &attached)
+    })
+    .await
+}
+
+/// Decides on a call or a stream, and loads its domain.
+pub(super) fn decide(
+    ctx: &VaultContext,
+    opened: VerifiedIntent,
+    previous: Option<&[u8]>,
+) -> Result<(Permit<TokenCall>, Arc<LoadedDomain>), Refusal> {
+    // If this is no longer the bundle that `opened` names, the store rejects the write, and the client retries.
+    vault::with_domain(ctx, opened, |opened, domain, _| {
+        admit_token(opened, domain, previous.is_some(), ctx.name(), &ctx.bundle(), now())
+    })
+}
+
+/// Decides a call and validates its input, so that an invalid call uses no limit budget.
+fn admit(
+    ctx: &VaultContext,
+    opened: VerifiedIntent,
+    previous: Option<&[u8]>,
+    attached: &AttachedCard,
+) -> Admitted<CardCall> {
+    let (permit, loaded) = decide(ctx, opened, previous)?;
+    let task = match (&permit.operation().call, previous) {
+        (Order::Reveal { token, form }, _) => {
+            Task::Reveal(Box::new(usable_row(ctx, &loaded, token, previous.is_some())?), *form)
+        }
+        (Order::Search { card: commitment }, _) => {
+            let card = attached.card(commitment)?;
+            loaded.check_subject(card.subject.as_ref())?;
+            ctx.check_owner()?;
+            ctx.vaults.check_enumeration(&permit.intent().client, &card.pan)?;
+            Task::Search(card)
+        }
+        (Order::Show { token }, _) => Task::Show(token.clone()),
+        // The calls above only read, and run again when repeated. Those below change the vault, and run only once.
+        (_, Some(result)) => Task::Repeat(result.to_vec()),
+        (Order::Tokenize { card: commitment }, None) => Task::Tokenize(attached.card(commitment)?),
+        (Order::Suspend { token }, None) => Task::Suspend { token: token.clone(), suspended: true },
+        (Order::Resume { token }, None) => Task::Suspend { token: token.clone(), suspended: false },
+        (Order::Delete { token }, None) => Task::Delete(token.clone()),
+        (Order::DeleteSubject { subject: commitment }, None) => {
+            Task::DeleteSubject(attached.subject(commitment)?.ok_or_else(|| Refusal::malformed("subject"))?)
+        }
+        (Order::TokenizeMany { .. } | Order::RevealMany { .. }, None) => return Err(Reason::Bug.into()),
+    };
+    Ok((permit, CardCall { loaded, task }))
+}
+
+/// A call with its domain and its checked input.
+pub(super) struct CardCall {
+    loaded: Arc<LoadedDomain>,
+    task: Task,
+}
+
+enum Task {
+    Repeat(Vec<u8>),
+    Tokenize(Card),
+    Reveal(Box<TokenRow>, Form),
+    Search(Card),
+    Show(CardToken),
+    Suspend { token: CardToken, suspended: bool },
+    Delete(CardToken),
+    DeleteSubject(Subject),
+}
+
+impl Work for CardCall {
+    type Context = VaultContext;
+    type Operation = TokenCall;
+    type Response = Reply;
+
+    /// The HSM's own deadline is shorter by default. The remainder allows for a slow disk.
+    const TIME_MAX: Duration = Duration::from_secs(10);
+    const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
+
+    fn repeat(_: &VaultContext, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok(None)
+    }
+
+    async fn work(
+        self,
+        ctx: &Arc<VaultContext>,
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
+        // A restore must not undo these calls, so their responses wait for the backup, even on a retry.
+        let needs_backup = matches!(
+            started.operation().call,
+            Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. }
+        );
+        let worker = Worker { ctx, loaded: self.loaded, started, running };
+        let message = match self.task {
+            Task::Reveal(row, form) => return worker.reveal(*row, form).await,
+            Task::Repeat(result) => result,
+            Task::Tokenize(card) => worker.tokenize(card).await?,
+            Task::Search(card) => worker.search(card).await?,
+            Task::Show(token) => worker.show(token).await?,
+            Task::Suspend { token, suspended } => worker.suspend(token, suspended).await?,
+            Task::Delete(token) => worker.delete(token).await?,
+            Task::DeleteSubject(subject) => worker.delete_subject(&subject).await?,
+        };
+        if needs_backup {
+            hsm_backup::wait_until_saved(&ctx.hsm_backup, &worker.started.intent().key).await?;
+        }
+        Ok(Reply { message, secret: None })
+    }
+
+    fn is_refusal(reason: Reason) -> bool {
+        !matches!(reason.class(), Class::Unavailable | Class::Internal | Class::Aborted | Class::DeadlineExceeded)
+    }
+}
+
+/// Returns the row of a card token that may be revealed now. If the same intent reveals it `is_repeat`, a used-up card
+/// token is accepted.
+pub fn usable_row(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    token: &CardToken,
+    is_repeat: bool,
+) -> Result<TokenRow, Refusal> {
+    let row = find(ctx, loaded, token)?;
+    if loaded.mode().is_none() {
+        return Err(Reason::DomainOneWay.into());
+    }
+    match lifecycle_of(&row).usable() {
+        Ok(_active) => Ok(row),
+        Err(NotUsable::UsedUp) if is_repeat => Ok(row),
+        Err(cause) => Err(unusable_reason(cause).into()),
+    }
+}
+
+/// Returns the row of a card token, whatever its state.
+fn find(ctx: &VaultContext, loaded: &LoadedDomain, token: &CardToken) -> Result<TokenRow, Refusal> {
+    let row = ctx.vaults.store.token(&loaded.domain, token)?;
+    row.ok_or(Reason::TokenNotFound.into())
+}
+
+/// Returns the reason why a card token cannot be revealed.
+fn unusable_reason(cause: NotUsable) -> Reason {
+    match cause {
+        NotUsable::Suspended => Reason::TokenSuspended,
+        NotUsable::UsedUp => Reason::TokenUsedUp,
+        NotUsable::Expired => Reason::TokenExpired,
+        NotUsable::Shredded => Reason::TokenShredded,
+    }
+}
+
+fn lifecycle_of(row: &TokenRow) -> TokenLifecycle {
+    TokenLifecycle::at(
+        StoredLifecycle { state: row.state, expires_at: row.expires_at, uses_left: row.uses_left },
+        now(),
+    )
+}

@@ -1,0 +1,204 @@
+//! The vault's work for each single call. Every task records its outcome and returns the encoded response.
+
+use super::{find, lifecycle_of};
+use crate::clock::now;
+use crate::features::hsm_backup;
+use crate::features::vault::issue::{Card, Issuance, IssueOutcome};
+use crate::features::vault::state::LoadedDomain;
+use crate::features::vault::{self, DecryptedRow, VaultContext};
+use crate::pipeline::{Reply, RunningRequest};
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::ports::store::Write;
+use tally_domain::ports::store::tokens::{TokenRow, VaultWrite};
+use tally_domain::token::{CardToken, StoredState};
+use tally_domain::{Reason, Refusal, Subject};
+use tally_proto::v1;
+use tally_signer::request::ClearedPermit;
+use tally_signer::tokens::TokenOutcome;
+use tally_tokenization::pan::Form;
+use tally_tokenization::{Pan, TokenCall};
+
+/// Maximum card tokens in a search response.
+const FOUND_MAX: u32 = 100;
+
+/// Maximum card tokens of a subject that are shredded in one write batch.
+const SHREDDED_MAX: u32 = 1_000;
+
+/// A started call with its domain.
+pub struct Worker<'a> {
+    pub ctx: &'a Arc<VaultContext>,
+    pub loaded: Arc<LoadedDomain>,
+    pub started: ClearedPermit<TokenCall>,
+    pub running: &'a RunningRequest,
+}
+
+impl Worker<'_> {
+    /// Stores a card number and returns a card token for it.
+    pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
+        let Self { ctx, loaded, started, running } = self;
+        let response = |token: &CardToken, created| {
+            let (rule, home) = self.rule_and_home();
+            v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
+        };
+        let issue = Issuance::prepare(ctx, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        issue.refusal().map_or(Ok(()), Err)?;
+        let batch = |writes, outcomes: &[IssueOutcome]| {
+            let (outcome, result) = match outcomes.first() {
+                Some(IssueOutcome::Token { token, created }) => {
+                    (TokenOutcome::one(token.clone()), Some(response(token, *created)))
+                }
+                _ => (TokenOutcome { tokens: vec![], rows: 1, refused: 1, created: None }, None),
+            };
+            running.with_permit(started.batch(writes, outcome, result, &ctx.boot, now()))
+        };
+        match issue.commit(ctx, batch).await?.pop().ok_or(Reason::Bug)? {
+            IssueOutcome::Token { token, created } => Ok(response(&token, created)),
+            IssueOutcome::Refused(refusal) => Err(refusal),
+        }
+    }
+
+    /// Reveals a card number, or part of it. The same intent reveals it again, is logged again, and counts as one use.
+    pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
+        let (token, is_counted) = (row.token.clone(), row.uses_left.is_some());
+        if is_counted {
+            hsm_backup::check_backup_dir(&self.ctx.hsm_backup)?;
+        }
+        let pan = self.decrypt(row).await?;
+        let (rule, home) = self.rule_and_home();
+        let message = v1::RevealResponse { rule, home, value: Vec::new() }.encode_to_vec();
+        let first = self.running.previous_result.is_none();
+        let count = VaultWrite::Use { domain: self.loaded.domain.clone(), token: token.clone(), at: now() };
+        self.record(first.then_some(count), TokenOutcome::one(token), first.then(|| message.clone())).await?;
+        self.running.announce_if_approved(&message);
+        if is_counted {
+            // A restore must not undo the counted use.
+            hsm_backup::wait_until_saved(&self.ctx.hsm_backup, &self.started.intent().key).await?;
+        }
+        Ok(Reply { message, secret: Some(vault::revealed_bytes(pan, form)) })
+    }
+
+    /// Decrypts a row. Retries once if the domain's keys have changed since it was loaded.
+    async fn decrypt(&self, row: TokenRow) -> Result<Pan, Refusal> {
+        let (rows, mut loaded) = ([row], self.loaded.clone());
+        for _ in 0..2 {
+            match vault::decrypt(self.ctx, &loaded, &rows).await?.pop() {
+                Some(DecryptedRow::Pan(pan)) => return Ok(pan),
+                Some(DecryptedRow::Tampered | DecryptedRow::NoCard) | None => break,
+                Some(DecryptedRow::UnknownKey) => {
+                    self.ctx.vaults.invalidate(&loaded.domain);
+                    loaded = self.ctx.vaults.load(&loaded.domain)?;
+                }
+            }
+        }
+        Err(Reason::Tampered.into())
+    }
+
+    /// Finds the tokens of a card number.
+    pub async fn search(&self, card: Card) -> Result<Vec<u8>, Refusal> {
+        let Self { ctx, loaded, .. } = self;
+        let key = loaded.current_index().ok_or(Reason::Tampered)?;
+        // Whether or not card tokens are found, there is one HSM call, one store query and one write batch.
+        let fingerprints = vault::fingerprints(ctx, loaded, key, &[&card.pan]).await?;
+        let fingerprint = (key.number, fingerprints.first().copied().ok_or(Reason::Hsm)?);
+        let found = ctx.vaults.store.tokens_of_card(&loaded.domain, fingerprint, card.subject.as_ref(), FOUND_MAX)?;
+        let tokens = found.iter().map(ToString::to_string).collect();
+        let (rule, home) = self.rule_and_home();
+        // The stored response omits the card tokens. They may be shredded later, and a repeated intent searches again.
+        let stored = v1::SearchResponse { rule, home, tokens: Vec::new() };
+        let outcome = TokenOutcome { tokens: found, rows: 1, refused: 0, created: None };
+        self.record(None, outcome, Some(stored.encode_to_vec())).await?;
+        Ok(v1::SearchResponse { tokens, ..stored }.encode_to_vec())
+    }
+
+    /// Returns a card token's details, without the card number.
+    pub async fn show(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
+        let row = find(self.ctx, &self.loaded, &token)?;
+        let (rule, home) = self.rule_and_home();
+        let stored = v1::GetTokenResponse { rule, home, token: None };
+        self.record(None, TokenOutcome::one(token), Some(stored.encode_to_vec())).await?;
+        Ok(v1::GetTokenResponse { token: Some(info(&row)), ..stored }.encode_to_vec())
+    }
+
+    /// Suspends or resumes a card token. A reveal that is not durable before the suspension is refused.
+    pub async fn suspend(&self, token: CardToken, suspended: bool) -> Result<Vec<u8>, Refusal> {
+        let row = find(self.ctx, &self.loaded, &token)?;
+        if row.state == StoredState::Shredded {
+            return Err(Reason::TokenShredded.into());
+        }
+        let state = if suspended { StoredState::Suspended } else { StoredState::Active };
+        let state = lifecycle_of(&TokenRow { state, ..row }).as_str().into();
+        let (rule, home) = self.rule_and_home();
+        // `ResumeTokenResponse` has the same fields.
+        let response = v1::SuspendTokenResponse { rule, home, state }.encode_to_vec();
+        let write = VaultWrite::Suspend { domain: self.loaded.domain.clone(), token: token.clone(), suspended };
+        self.record(Some(write), TokenOutcome::one(token), Some(response.clone())).await?;
+        Ok(response)
+    }
+
+    /// Destroys the card number behind a card token. The request also completes if it was already destroyed.
+    pub async fn delete(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
+        let exists = find(self.ctx, &self.loaded, &token)?.state != StoredState::Shredded;
+        self.shred_last(exists.then_some(token).into_iter().collect(), 0).await
+    }
+
+    /// Destroys a subject's card numbers in batches. After a crash, the same intent resumes the work. The response then
+    /// counts only the rows of this run, while the audit log has those of every batch.
+    pub async fn delete_subject(&self, subject: &Subject) -> Result<Vec<u8>, Refusal> {
+        let mut deleted = 0;
+        loop {
+            let tokens = self.ctx.vaults.store.tokens_of_subject(&self.loaded.domain, subject, None, SHREDDED_MAX)?;
+            if tokens.len() < SHREDDED_MAX as usize {
+                return self.shred_last(tokens, deleted).await;
+            }
+            deleted += tokens.len() as u64;
+            self.shred(tokens, None).await?;
+        }
+    }
+
+    /// Writes the last batch of a deletion, which stores the response. `earlier` counts the rows of the previous
+    /// batches.
+    async fn shred_last(&self, tokens: Vec<CardToken>, earlier: u64) -> Result<Vec<u8>, Refusal> {
+        let (rule, home) = self.rule_and_home();
+        let response = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
+        self.shred(tokens, Some(response.clone())).await?;
+        vault::scrub_wal(self.ctx).await;
+        Ok(response)
+    }
+
+    async fn shred(&self, tokens: Vec<CardToken>, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+        let rows = u32::try_from(tokens.len()).unwrap_or(u32::MAX);
+        let shred = VaultWrite::Shred { domain: self.loaded.domain.clone(), tokens: tokens.clone() };
+        self.record(Some(shred), TokenOutcome { tokens, rows, refused: 0, created: None }, result).await
+    }
+
+    async fn record(
+        &self,
+        write: Option<VaultWrite>,
+        outcome: TokenOutcome,
+        result: Option<Vec<u8>>,
+    ) -> Result<(), Refusal> {
+        let writes = write.into_iter().map(Write::Vault).collect();
+        self.running.record(self.started.batch(writes, outcome, result, &self.ctx.boot, now())).await
+    }
+
+    fn rule_and_home(&self) -> (String, String) {
+        (self.started.rule().into(), self.ctx.name().to_string())
+    }
+}
+
+fn info(row: &TokenRow) -> v1::TokenInfo {
+    let facts = row.facts.as_ref();
+    v1::TokenInfo {
+        token: row.token.to_string(),
+        state: lifecycle_of(row).as_str().into(),
+        brand: facts.map(|a| a.brand.as_str().into()).unwrap_or_default(),
+        bin: facts.map(|a| a.bin.as_str().into()).unwrap_or_default(),
+        last4: facts.map(|a| a.last4.as_str().into()).unwrap_or_default(),
+        digits: facts.map(|a| u32::from(a.digits)).unwrap_or_default(),
+        subject: row.subject.as_ref().map(ToString::to_string).unwrap_or_default(),
+        made_at_ms: row.created_at.0,
+        expires_at_ms: row.expires_at.map(|at| at.0).unwrap_or_default(),
+        uses_left: row.uses_left,
+    }
+}

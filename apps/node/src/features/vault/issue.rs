@@ -1,0 +1,268 @@
+//! Issues card tokens: generates them, encrypts and fingerprints the card numbers, and stores the rows. If some
+//! conflict with stored rows, it resolves the conflicts and retries.
+
+use super::{encrypt, fingerprints};
+use crate::clock::now;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::randomness::fresh_rng;
+use crate::state::disk::{CommitError, write};
+use std::sync::Arc;
+use tally_domain::ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
+use tally_domain::ports::store::{StoreError, Write, WriteBatch};
+use tally_domain::token::{CardToken, Reuse};
+use tally_domain::{ClientId, Reason, Refusal, Subject};
+use tally_tokenization::Pan;
+use tally_tokenization::format::GenerateError;
+use tally_tokenization::plaintext::contains_pan;
+
+/// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
+/// generated again. At most half of all card tokens can be in use, and then one card in 64 needs more than six
+/// attempts.
+const ROUNDS_MAX: u32 = 16;
+
+/// A card number that is to be stored.
+pub struct Card {
+    /// The number.
+    pub pan: Pan,
+    /// The subject that the card belongs to, if there is one.
+    pub subject: Option<Subject>,
+}
+
+/// The outcome for one card number.
+#[derive(Debug, Clone)]
+pub enum IssueOutcome {
+    /// The card has a card token.
+    Token {
+        /// The card token.
+        token: CardToken,
+        /// Whether it is new.
+        created: bool,
+    },
+    /// The card was refused, for this reason.
+    Refused(Refusal),
+}
+
+/// Card numbers on their way into the vault.
+pub struct Issuance {
+    loaded: Arc<LoadedDomain>,
+    cards: Vec<Option<Card>>,
+    results: Vec<Option<IssueOutcome>>,
+    new: Vec<(usize, NewToken)>,
+}
+
+impl Issuance {
+    /// Generates card tokens, and encrypts and fingerprints the card numbers. `cards` holds an error for each invalid
+    /// number.
+    ///
+    /// # Errors
+    /// `HSM`, `TAMPERED`: then no card has an outcome.
+    pub async fn prepare(
+        ctx: &Arc<VaultContext>,
+        client: &ClientId,
+        loaded: Arc<LoadedDomain>,
+        cards: Vec<Result<Card, Refusal>>,
+    ) -> Result<Self, Refusal> {
+        let mut this = Self {
+            loaded,
+            cards: Vec::with_capacity(cards.len()),
+            results: Vec::with_capacity(cards.len()),
+            new: vec![],
+        };
+        let mut indices = Vec::with_capacity(cards.len());
+        for (at, card) in cards.into_iter().enumerate() {
+            match card.and_then(|card| this.check_acceptable(ctx, client, &card).map(|()| card)) {
+                Ok(card) => {
+                    this.cards.push(Some(card));
+                    this.results.push(None);
+                    indices.push(at);
+                }
+                Err(refusal) => {
+                    this.cards.push(None);
+                    this.results.push(Some(IssueOutcome::Refused(refusal)));
+                }
+            }
+        }
+        this.generate(ctx, indices).await?;
+        Ok(this)
+    }
+
+    /// Checks that the domain accepts the card. If the domain reuses card tokens, every call reveals whether a card is
+    /// known, so the enumeration guard counts it.
+    fn check_acceptable(&self, ctx: &VaultContext, client: &ClientId, card: &Card) -> Result<(), Refusal> {
+        let brand = card.pan.brand();
+        if !self.loaded.checked.accepts(brand) {
+            return Err(Refusal::new(Reason::CardBrand).with("brand", brand.as_str()));
+        }
+        self.loaded.check_subject(card.subject.as_ref())?;
+        match self.loaded.checked.spec().reuse {
+            Reuse::Random => Ok(()),
+            Reuse::PerDomain | Reuse::PerSubject => {
+                ctx.check_owner()?;
+                ctx.vaults.check_enumeration(client, &card.pan)
+            }
+        }
+    }
+
+    /// The refusal of a single card, before anything is stored.
+    pub fn refusal(&self) -> Option<Refusal> {
+        match self.results.first() {
+            Some(Some(IssueOutcome::Refused(refusal))) => Some(refusal.clone()),
+            _ => None,
+        }
+    }
+
+    async fn generate(&mut self, ctx: &Arc<VaultContext>, indices: Vec<usize>) -> Result<(), Refusal> {
+        let (checked, domain) = (&self.loaded.checked, &self.loaded.domain);
+        let format = checked.spec().format;
+        let mut generated: Vec<(usize, CardToken)> = Vec::with_capacity(indices.len());
+        {
+            let mut rng = fresh_rng();
+            for at in indices {
+                let Some(Some(card)) = self.cards.get(at) else { continue };
+                match format.draw(domain, &card.pan, &mut rng) {
+                    Ok(token) => generated.push((at, token)),
+                    Err(error) => {
+                        if let Some(position) = self.results.get_mut(at) {
+                            *position = Some(IssueOutcome::Refused(generation_error(&error)));
+                        }
+                    }
+                }
+            }
+        }
+        let card = |at: &usize| self.cards.get(*at).and_then(Option::as_ref);
+        let pans: Vec<&Pan> = generated.iter().filter_map(|(at, _)| card(at).map(|card| &card.pan)).collect();
+        let mut prints: Vec<Vec<_>> = generated.iter().map(|_| Vec::with_capacity(2)).collect();
+        for key in self.loaded.live_indexes() {
+            let of_key = fingerprints(ctx, &self.loaded, key, &pans).await?;
+            prints.iter_mut().zip(of_key).for_each(|(all, print)| all.push((key.number, print)));
+        }
+        let rows: Vec<(&CardToken, &Pan)> =
+            generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
+        let seals = encrypt(ctx, &self.loaded, &rows).await?;
+        let at = now();
+        let mut new = Vec::with_capacity(generated.len());
+        for (((position, token), fingerprints), sealed) in generated.iter().zip(prints).zip(seals) {
+            let Some(Card { pan, subject }) = card(position) else { continue };
+            let (Some(bin), Some(last4)) = (pan.bin(), pan.last4()) else { return Err(Reason::Bug.into()) };
+            let token = NewToken {
+                token: token.clone(),
+                sealed,
+                fingerprints,
+                facts: CardFacts { brand: pan.brand(), bin, last4, digits: pan.digits() },
+                subject: subject.clone(),
+                expires_at: checked.expiry(at),
+                uses_left: checked.uses(),
+                bucket: format.bucket(pan).map(|bucket| (bucket.name, bucket.tokens_max)),
+            };
+            new.push((*position, token));
+        }
+        self.new.extend(new);
+        self.new.sort_by_key(|(position, _)| *position);
+        Ok(())
+    }
+
+    /// Stores the cards and returns their outcomes. `build_batch` builds the write batch from their writes and
+    /// outcomes.
+    ///
+    /// # Errors
+    /// An error that applies to all cards, such as `STORAGE`, `FROZEN` or `TOKEN_DOMAIN_SUSPENDED`.
+    pub async fn commit(
+        mut self,
+        ctx: &Arc<VaultContext>,
+        build_batch: impl Fn(Vec<Write>, &[IssueOutcome]) -> WriteBatch,
+    ) -> Result<Vec<IssueOutcome>, Refusal> {
+        for _ in 0..ROUNDS_MAX {
+            let outcomes = self.outcome();
+            let tokens: Vec<NewToken> = self.new.iter().map(|(_, new)| new.clone()).collect();
+            let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens, at: now() };
+            let writes = if self.new.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
+            match write(ctx, build_batch(writes, &outcomes)).await {
+                Ok(()) => return Ok(outcomes),
+                Err(CommitError::Store(StoreError::Vault(VaultConflict::Tokens(conflicts)))) => {
+                    self.resolve_conflicts(ctx, conflicts).await?
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(Reason::Contention.into())
+    }
+
+    /// The outcomes if every new token is stored.
+    fn outcome(&self) -> Vec<IssueOutcome> {
+        let mut all = self.results.clone();
+        for (position, new) in &self.new {
+            if let Some(result) = all.get_mut(*position) {
+                *result = Some(IssueOutcome::Token { token: new.token.clone(), created: true });
+            }
+        }
+        all.into_iter().map(|result| result.unwrap_or(IssueOutcome::Refused(Reason::Bug.into()))).collect()
+    }
+
+    async fn resolve_conflicts(
+        &mut self,
+        ctx: &Arc<VaultContext>,
+        conflicts: Vec<(usize, TokenConflict)>,
+    ) -> Result<(), Refusal> {
+        let mut to_retry = Vec::new();
+        let mut keys_changed = false;
+        for (at, conflict) in conflicts {
+            let Some((position, _)) = self.new.get(at) else { continue };
+            let position = *position;
+            let result = match conflict {
+                TokenConflict::Fingerprint(token) => Some(IssueOutcome::Token { token, created: false }),
+                TokenConflict::Taken => None,
+                TokenConflict::Keys => {
+                    keys_changed = true;
+                    None
+                }
+                other => Some(IssueOutcome::Refused(other.into())),
+            };
+            if result.is_none() {
+                to_retry.push(position);
+            }
+            if let Some(known) = self.results.get_mut(position) {
+                *known = result.or(known.take());
+            }
+        }
+        let settled = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
+        let removed: Vec<usize> =
+            self.new.iter().map(|(position, _)| *position).filter(|p| settled(p) || to_retry.contains(p)).collect();
+        self.new.retain(|(position, _)| !removed.contains(position));
+        if keys_changed {
+            ctx.vaults.invalidate(&self.loaded.domain);
+            self.loaded = ctx.vaults.load(&self.loaded.domain)?;
+            // Everything that was made with the old keys is made again.
+            to_retry.extend(self.new.drain(..).map(|(position, _)| position));
+        }
+        self.generate(ctx, to_retry).await
+    }
+}
+
+fn generation_error(error: &GenerateError) -> Refusal {
+    match error {
+        GenerateError::Format(bad) => Refusal::new(Reason::ParameterRange).with("detail", bad.to_string()),
+        GenerateError::Randomness => Reason::Bug.into(),
+    }
+}
+
+/// Reads a card number. Errors do not repeat the input.
+///
+/// # Errors
+/// `CARD_INVALID`; `MALFORMED` for an invalid subject, `CARD_IN_TEXT` for one that looks like a card number.
+pub fn card(number: &[u8], subject: &str) -> Result<Card, Refusal> {
+    let pan = Pan::parse(number).map_err(|bad| Refusal::new(Reason::CardInvalid).with("detail", bad.to_string()))?;
+    Ok(Card { pan, subject: self::subject(subject)? })
+}
+
+/// Reads the subject that a card belongs to; `None` if the text is empty.
+///
+/// # Errors
+/// `MALFORMED`; `CARD_IN_TEXT`.
+pub fn subject(text: &str) -> Result<Option<Subject>, Refusal> {
+    let malformed = |_| Refusal::new(Reason::Malformed).with("field", "subject");
+    if contains_pan(text.as_bytes()) {
+        return Err(Refusal::new(Reason::CardInText).with("field", "subject"));
+    }
+    if text.is_empty() { Ok(None) } else { Subject::parse(text).map(Some).map_err(malformed) }
+}

@@ -1,0 +1,210 @@
+//! Encrypts and decrypts card numbers with data keys: in the HSM for strict domains, and in this process for hybrid
+//! ones. Fingerprints are always computed in the HSM, with index keys.
+
+use super::index_id;
+use crate::features::vault::VaultContext;
+use crate::features::vault::state::LoadedDomain;
+use crate::net::wire::reply;
+use crate::randomness::fresh_rng;
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use rand::Rng as _;
+use std::collections::BTreeMap;
+use tally_domain::ports::hsm::{PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey};
+use tally_domain::ports::store::tokens::{DataKeyRow, IndexKeyRow, SealedCard, TokenRow, WrappedKey};
+use tally_domain::token::{CardToken, DataKeyNumber, Fingerprint};
+use tally_domain::{Reason, Refusal, SecretBytes};
+use tally_tokenization::Pan;
+use tally_tokenization::bind::{index_input, row_aad};
+use tally_tokenization::spec::Mode;
+use zeroize::Zeroizing;
+
+/// Fingerprints of card numbers under one index key, in order.
+///
+/// # Errors
+/// `HSM`.
+pub async fn fingerprints(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    key: &IndexKeyRow,
+    pans: &[&Pan],
+) -> Result<Vec<Fingerprint>, Refusal> {
+    let mut all = Vec::with_capacity(pans.len());
+    for chunk in pans.chunks(ROWS_MAX) {
+        let inputs = chunk.iter().map(|pan| index_input(&loaded.domain, pan)).collect();
+        all.extend(ctx.hsm.fingerprints(index_id(key), inputs).await.map_err(|e| reply::from_hsm_error(&e))?);
+    }
+    if all.len() == pans.len() { Ok(all) } else { Err(Reason::Hsm.into()) }
+}
+
+/// Encrypts card numbers with the current data key, binding each to its card token. Returns `None`s in a one-way
+/// domain.
+///
+/// # Errors
+/// `HSM`, `TAMPERED`.
+pub async fn encrypt(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    rows: &[(&CardToken, &Pan)],
+) -> Result<Vec<Option<SealedCard>>, Refusal> {
+    let (Some(mode), Some(key)) = (loaded.mode(), loaded.current_data_key()) else {
+        return Ok(rows.iter().map(|_| None).collect());
+    };
+    let wrapped = key.wrapped.as_ref().ok_or(Reason::Tampered)?;
+    let aad = |token: &CardToken| row_aad(&loaded.domain, token, key.number).0.to_vec();
+    let mut all = Vec::with_capacity(rows.len());
+    for chunk in rows.chunks(ROWS_MAX) {
+        let seals = match mode {
+            Mode::Strict => {
+                let plain = |(token, pan): &(&CardToken, &Pan)| PlainRow {
+                    aad: aad(token),
+                    plaintext: SecretBytes::new(pan.expose().to_vec()),
+                };
+                let rows = chunk.iter().map(plain).collect();
+                ctx.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+            }
+            Mode::Hybrid => {
+                let cipher = cipher(ctx, loaded, key.number, wrapped, chunk.len()).await?;
+                chunk.iter().map(|(token, pan)| sealed(&cipher, &aad(token), pan)).collect::<Result<_, _>>()?
+            }
+        };
+        if seals.len() != chunk.len() {
+            return Err(Reason::Hsm.into());
+        }
+        all.extend(
+            seals
+                .into_iter()
+                .map(|RowCiphertext { iv, ciphertext }| Some(SealedCard { key: key.number, iv, ciphertext })),
+        );
+    }
+    Ok(all)
+}
+
+/// The outcome of decrypting a row.
+pub enum DecryptedRow {
+    /// The row's card number.
+    Pan(Pan),
+    /// The row stores no card number.
+    NoCard,
+    /// The row is not what was stored: it was changed, swapped, or restored from an older copy.
+    Tampered,
+    /// The row's data key is not among those that were loaded.
+    UnknownKey,
+}
+
+/// Decrypts the card numbers of rows, in order.
+///
+/// # Errors
+/// `HSM`.
+pub async fn decrypt(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    rows: &[TokenRow],
+) -> Result<Vec<DecryptedRow>, Refusal> {
+    let mut all: Vec<DecryptedRow> = rows.iter().map(|_| DecryptedRow::NoCard).collect();
+    let mut by_key: BTreeMap<DataKeyNumber, Vec<(usize, &TokenRow, &SealedCard)>> = BTreeMap::new();
+    for (at, row) in rows.iter().enumerate() {
+        if let Some(sealed) = &row.sealed {
+            by_key.entry(sealed.key).or_default().push((at, row, sealed));
+        }
+    }
+    for (number, group) in by_key {
+        for chunk in group.chunks(ROWS_MAX) {
+            let decrypted = decrypt_group(ctx, loaded, number, chunk).await?;
+            for ((at, ..), decrypted) in chunk.iter().zip(decrypted) {
+                if let Some(slot) = all.get_mut(*at) {
+                    *slot = decrypted;
+                }
+            }
+        }
+    }
+    Ok(all)
+}
+
+async fn decrypt_group(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    number: DataKeyNumber,
+    rows: &[(usize, &TokenRow, &SealedCard)],
+) -> Result<Vec<DecryptedRow>, Refusal> {
+    let key = loaded.data_key(number).map(|DataKeyRow { wrapped, .. }| wrapped.as_ref());
+    let (Some(Some(wrapped)), Some(mode)) = (key, loaded.mode()) else {
+        return Ok(rows.iter().map(|_| DecryptedRow::UnknownKey).collect());
+    };
+    let aad = |token: &CardToken| row_aad(&loaded.domain, token, number).0.to_vec();
+    let plain = match mode {
+        Mode::Strict => {
+            let sealed = |(_, row, sealed): &(usize, &TokenRow, &SealedCard)| SealedRow {
+                aad: aad(&row.token),
+                seal: RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
+            };
+            let rows = rows.iter().map(sealed).collect();
+            ctx.hsm.unseal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+        }
+        Mode::Hybrid => {
+            let cipher = cipher(ctx, loaded, number, wrapped, rows.len()).await?;
+            rows.iter().map(|(_, row, sealed)| decrypted(&cipher, &aad(&row.token), sealed)).collect()
+        }
+    };
+    let read = |plain: Option<SecretBytes>| match plain.and_then(|plain| Pan::parse(plain.expose()).ok()) {
+        Some(pan) => DecryptedRow::Pan(pan),
+        None => DecryptedRow::Tampered,
+    };
+    Ok(plain.into_iter().map(read).collect())
+}
+
+fn strict(loaded: &LoadedDomain, wrapped: &WrappedKey) -> Result<StrictKey, Refusal> {
+    let kek = loaded.keks.iter().find(|kek| kek.number == wrapped.kek_version).ok_or(Reason::Tampered)?;
+    Ok(StrictKey { kek: kek.kek.object, wrapped: wrapped.wrapped.clone() })
+}
+
+async fn cipher(
+    ctx: &VaultContext,
+    loaded: &LoadedDomain,
+    number: DataKeyNumber,
+    wrapped: &WrappedKey,
+    uses: usize,
+) -> Result<LessSafeKey, Refusal> {
+    let key = ctx.vaults.keys.get(&*ctx.hsm, loaded, number, wrapped, uses as u64).await?;
+    // Its key schedule is made for this one use, and wiped when it is dropped.
+    let key = UnboundKey::new(&AES_256_GCM, key.expose()).map_err(|_| Reason::Bug)?;
+    Ok(LessSafeKey::new(key))
+}
+
+/// Encrypts a card number under a random IV. A data key does at most 2^31 encryptions, half of what NIST SP 800-38D
+/// allows.
+pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowCiphertext, Refusal> {
+    let mut iv = [0; 12];
+    fresh_rng().fill_bytes(&mut iv);
+    // Reserve room for the tag, because a reallocation would free the buffer without erasing it.
+    let mut ciphertext = Vec::with_capacity(pan.expose().len() + cipher.algorithm().tag_len());
+    ciphertext.extend_from_slice(pan.expose());
+    let nonce = Nonce::assume_unique_for_key(iv);
+    match cipher.seal_in_place_append_tag(nonce, Aad::from(aad), &mut ciphertext) {
+        Ok(()) => Ok(RowCiphertext { iv, ciphertext }),
+        Err(_) => {
+            drop(Zeroizing::new(ciphertext));
+            Err(Reason::Bug.into())
+        }
+    }
+}
+
+pub(super) fn decrypted(cipher: &LessSafeKey, aad: &[u8], sealed: &SealedCard) -> Option<SecretBytes> {
+    let mut bytes = Zeroizing::new(sealed.ciphertext.clone());
+    let nonce = Nonce::assume_unique_for_key(sealed.iv);
+    let plain = cipher.open_in_place(nonce, Aad::from(aad), &mut bytes).ok()?;
+    Some(SecretBytes::new(plain.to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encryption_does_not_reallocate_the_card_number() {
+        let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[7; 32]).unwrap());
+        // With 19 digits, a buffer that grew would have doubled to 38 bytes.
+        let pan = Pan::parse(b"4111111111111111110").unwrap();
+        let RowCiphertext { ciphertext, .. } = sealed(&cipher, b"", &pan).unwrap();
+        assert_eq!((ciphertext.len(), ciphertext.capacity()), (35, 35));
+    }
+}

@@ -1,0 +1,176 @@
+//! This node's vault of card numbers: its token domains as they are on the disk, a cache of their data keys, and the
+//! guard against clients that enumerate card numbers.
+
+use crate::clock::now;
+use crate::features::vault::data_keys::DataKeys;
+use crate::randomness::fresh_rng;
+use parking_lot::{Mutex, RwLock};
+use rand::Rng as _;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tally_domain::ports::store::tokens::{DataKeyRow, DomainKekRow, IndexKeyRow, Vault};
+use tally_domain::token::{DataKeyNumber, DomainState, Reuse, TokenDomain, VersionState};
+use tally_domain::{ClientId, KeyName, Reason, Refusal, SecretBytes, Subject};
+use tally_tokenization::Pan;
+use tally_tokenization::guard::{EnumerationGuard, GuardLimits};
+use tally_tokenization::spec::{Checked, DomainSpec, Mode, Reversibility};
+use tokio::sync::Notify;
+
+/// The vault's store, and what this node caches of it.
+pub struct Vaults {
+    /// The durable part.
+    pub store: Arc<dyn Vault>,
+    /// Cached domains; a change of a domain removes it.
+    loaded: RwLock<HashMap<TokenDomain, Arc<LoadedDomain>>>,
+    /// Data keys in memory.
+    pub keys: DataKeys,
+    guard: Mutex<EnumerationGuard>,
+    change_lock: tokio::sync::Mutex<()>,
+    /// Wakes the vault's background maintenance.
+    pub wake: Notify,
+}
+
+/// A token domain as stored, without its card tokens.
+pub struct LoadedDomain {
+    /// Its name.
+    pub domain: TokenDomain,
+    /// The domain's checked specification.
+    pub checked: Checked,
+    /// The domain's state.
+    pub state: DomainState,
+    /// Versions of its KEK.
+    pub keks: Vec<DomainKekRow>,
+    /// Versions of its data key.
+    pub data_keys: Vec<DataKeyRow>,
+    /// Versions of its blind-index key.
+    pub index_keys: Vec<IndexKeyRow>,
+}
+
+impl LoadedDomain {
+    /// The key's name, by which the domain is known in the cluster.
+    pub fn name(&self) -> Result<KeyName, Refusal> {
+        KeyName::parse(self.domain.name.as_str()).map_err(|_| Reason::Tampered.into())
+    }
+
+    /// Where card numbers are encrypted; none for a one-way domain, which does not store them.
+    pub fn mode(&self) -> Option<Mode> {
+        match self.checked.spec().keeping {
+            Reversibility::Reversible { mode, .. } => Some(mode),
+            Reversibility::OneWay => None,
+        }
+    }
+
+    /// Rejects a subject (the card's owner) in a domain with one card token per card, where all later owners would be
+    /// mistaken for the first.
+    ///
+    /// # Errors
+    /// `SUBJECT_NOT_KEPT`.
+    pub fn check_subject(&self, subject: Option<&Subject>) -> Result<(), Refusal> {
+        match (self.checked.spec().reuse, subject) {
+            (Reuse::PerDomain, Some(_)) => Err(Reason::SubjectNotKept.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The data key that encrypts new card numbers.
+    pub fn current_data_key(&self) -> Option<&DataKeyRow> {
+        self.data_keys.iter().find(|key| key.state == VersionState::Current)
+    }
+
+    /// A version of the data key that is not destroyed.
+    pub fn data_key(&self, number: DataKeyNumber) -> Option<&DataKeyRow> {
+        self.data_keys.iter().find(|key| key.number == number && key.wrapped.is_some())
+    }
+
+    /// The KEK that wraps new data keys.
+    pub fn current_kek(&self) -> Option<&DomainKekRow> {
+        self.keks.iter().find(|kek| kek.state == VersionState::Current)
+    }
+
+    /// The index key by which card tokens are looked up.
+    pub fn current_index(&self) -> Option<&IndexKeyRow> {
+        self.index_keys.iter().find(|key| key.state == VersionState::Current)
+    }
+
+    /// The index keys under which new card numbers get a fingerprint.
+    pub fn live_indexes(&self) -> impl Iterator<Item = &IndexKeyRow> {
+        self.index_keys.iter().filter(|key| matches!(key.state, VersionState::Current | VersionState::Backfilling))
+    }
+}
+
+impl Vaults {
+    /// The vault in a store.
+    pub fn new(store: Arc<dyn Vault>) -> Self {
+        let mut secret = vec![0; 32];
+        fresh_rng().fill_bytes(&mut secret);
+        Self {
+            store,
+            loaded: RwLock::default(),
+            keys: DataKeys::default(),
+            guard: Mutex::new(EnumerationGuard::new(GuardLimits::default(), SecretBytes::new(secret))),
+            change_lock: tokio::sync::Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
+
+    /// A domain as it is on the disk.
+    ///
+    /// # Errors
+    /// `TOKEN_DOMAIN_NOT_FOUND`; `STORAGE`, `TAMPERED`.
+    pub fn load(&self, domain: &TokenDomain) -> Result<Arc<LoadedDomain>, Refusal> {
+        if let Some(cached) = self.loaded.read().get(domain) {
+            return Ok(cached.clone());
+        }
+        // Read under the lock: otherwise a domain that was read before a change could be cached after `forget`.
+        let mut all = self.loaded.write();
+        let loaded = Arc::new(self.read(domain)?);
+        all.insert(domain.clone(), loaded.clone());
+        Ok(loaded)
+    }
+
+    fn read(&self, domain: &TokenDomain) -> Result<LoadedDomain, Refusal> {
+        let row = self.store.token_domain(domain)?.ok_or(Reason::DomainNotFound)?;
+        let spec = DomainSpec::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+        Ok(LoadedDomain {
+            domain: domain.clone(),
+            checked: spec.check().map_err(|_| Reason::Tampered)?,
+            state: row.state,
+            keks: self.store.domain_keks(domain)?,
+            data_keys: self.store.data_keys(domain)?,
+            index_keys: self.store.index_keys(domain)?,
+        })
+    }
+
+    /// Drops a domain that has changed from the cache, its data keys first.
+    pub fn invalidate(&self, domain: &TokenDomain) {
+        self.keys.purge(domain);
+        self.loaded.write().remove(domain);
+    }
+
+    /// Drops a domain's record from the cache, so that it is read again; its data keys stay.
+    pub fn invalidate_record(&self, domain: &TokenDomain) {
+        self.loaded.write().remove(domain);
+    }
+
+    /// Drops data keys that have been cached for too long.
+    pub fn expire(&self) {
+        self.keys.expire();
+    }
+
+    /// Takes the lock that serializes changes of domains.
+    pub async fn change_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.change_lock.lock().await
+    }
+
+    /// Counts a client's query that reveals something about a card number. Fails when the client has queried too many.
+    ///
+    /// # Errors
+    /// `ENUMERATION_GUARD`.
+    pub fn check_enumeration(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
+        let mut guard = self.guard.lock();
+        guard.check_query(client, pan, now()).map_err(|guarded| {
+            tracing::warn!(client = %client, "the enumeration guard rejected a card number query");
+            Refusal::new(Reason::EnumerationGuard).with("retry_at_ms", guarded.retry_at.0.to_string())
+        })
+    }
+}

@@ -1,0 +1,359 @@
+//! Requests that are pending approval. Stores them, verifies approvers' signed approvals and rejections, and
+//! re-evaluates the policy with those. `sign/approved.rs` signs a request once it has enough approvals. Card numbers
+//! are revealed, and keys retired or destroyed, only when the client repeats its request.
+
+pub mod cancel;
+mod gossip;
+mod view;
+
+pub use gossip::{broadcast_result, deliver_result, gossip_pending, on_announcement};
+pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
+
+use crate::clock::now;
+use crate::pipeline::request::{self, decisions, tenants};
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::RequestName;
+use crate::state::disk::commit;
+use prost::Message as _;
+use std::sync::Arc;
+use tally_audit::event::{EventBody, Origin};
+use tally_domain::dsse::Envelope;
+use tally_domain::key::change::ShareChange;
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
+use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
+use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_signer::admit::{self, SignRequest, VerifiedIntent};
+use tally_signer::approval::{ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch};
+use tally_signer::hsm_sign::{self, HsmSignRequest};
+use tally_signer::retirement::RetirementRequest;
+use tally_signer::shares::ChangeShares;
+use tally_signer::tokens::TokenRequest;
+
+/// Maximum pending requests per node, shared between tenants. Approvers handle a few dozen a day and see all of them in
+/// one list.
+pub const PENDING_MAX: usize = 1_000;
+
+/// A decoded request of a kind that can require approval.
+pub enum DecodedRequest {
+    /// To sign with a threshold key.
+    Threshold(Box<SignRequest>),
+    /// To sign with a key in some node's HSM.
+    Hsm(Box<HsmSignRequest>),
+    /// To reveal cards of some node's token domain.
+    Tokens(Box<TokenRequest>),
+    /// To retire or destroy a key, with the number of votes required.
+    KeyRetirement(Box<VerifiedIntent>, RetirementRequest, u32),
+    /// To create new shares of a key, with the number of votes required.
+    Shares(Box<VerifiedIntent>, Box<ChangeShares>, u32),
+}
+
+impl DecodedRequest {
+    /// The request as input to policy evaluation.
+    pub fn policy_query(&self) -> ApprovalQuery<'_> {
+        match self {
+            Self::Threshold(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
+            Self::Hsm(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
+            Self::Tokens(subject) => subject.approval_query(),
+            Self::KeyRetirement(opened, operation, _) => ApprovalQuery::of(opened, operation),
+            Self::Shares(opened, operation, _) => ApprovalQuery::of(opened, &**operation),
+        }
+    }
+
+    /// The request.
+    pub fn opened(&self) -> &VerifiedIntent {
+        match self {
+            Self::Threshold(subject) => subject.verified(),
+            Self::Hsm(subject) => subject.verified(),
+            Self::Tokens(subject) => subject.verified(),
+            Self::KeyRetirement(opened, ..) | Self::Shares(opened, ..) => opened,
+        }
+    }
+
+    /// The number of nodes required to execute the request.
+    pub fn signers(&self) -> u32 {
+        match self {
+            Self::Threshold(subject) => subject.record().threshold.t().into(),
+            Self::Hsm(_) | Self::Tokens(_) => 1,
+            Self::KeyRetirement(.., votes) | Self::Shares(.., votes) => *votes,
+        }
+    }
+}
+
+/// Decodes a request that can require approval. A node without a share fetches the key's quorum certificate from
+/// `peer`.
+///
+/// # Errors
+/// As [`admit::subject`].
+pub async fn decode(ctx: &Arc<Pipeline>, opened: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
+    let name = opened.intent().key.clone();
+    if ShareChange::ACTIONS.contains(&opened.intent().action) {
+        request::fetch_key_record(ctx, &name).await;
+        let operation = ctx.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
+        let votes = u32::try_from(Quorum::of(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
+        return Ok(DecodedRequest::Shares(Box::new(opened), Box::new(operation), votes));
+    }
+    if KeyRetirement::of(opened.intent().action).is_some() {
+        if ctx.hsm_keys.get(&name).is_none() {
+            request::fetch_key_record(ctx, &name).await;
+        }
+        let operation = ctx.with_key(&name, |key| RetirementRequest::read(opened.intent(), key))?;
+        let votes = u32::try_from(RetirementCertificate::votes_needed(ctx.bundle().roster())).unwrap_or(u32::MAX);
+        return Ok(DecodedRequest::KeyRetirement(Box::new(opened), operation, votes));
+    }
+    if let Some(held) = ctx.hsm_keys.get(&name) {
+        if held.is_domain() {
+            if held.record.tenant != opened.intent().tenant {
+                return Err(Reason::DomainNotFound.into());
+            }
+            return Ok(DecodedRequest::Tokens(Box::new(TokenRequest::read(opened)?)));
+        }
+        let subject = hsm_sign::subject(opened, &held.record, held.state())?;
+        return Ok(DecodedRequest::Hsm(Box::new(subject)));
+    }
+    let held = request::get_or_fetch_key(ctx, peer, &name).await;
+    let key = held.as_ref().map(|(record, state)| (&**record, *state));
+    Ok(DecodedRequest::Threshold(Box::new(admit::subject(opened, key)?)))
+}
+
+/// Verifies and decodes a stored request that is pending approval.
+///
+/// # Errors
+/// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
+pub async fn decode_row(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
+    let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
+    let opened = request::content::verify_with_content(ctx, envelope, &Origin::Peer(row.owner.clone())).await?;
+    decode(ctx, opened, &row.owner).await
+}
+
+/// The approvals and rejections of a request.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn stored_approvals(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Vec<ApprovalRow>, Refusal> {
+    Ok(ctx.store.approvals(tenant, &request)?)
+}
+
+/// Runs `decide`. If the request needs approvals, runs it again with those that this node has.
+///
+/// # Errors
+/// As `decide`; `REJECTED`, `CANCELLED`.
+pub async fn decide_with_approvals<T>(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    mut decide: impl FnMut(VerifiedIntent) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    cancel::check_not_cancelled(ctx, &opened.intent().tenant, opened.intent().request_id)?;
+    let missing = match decide(opened.clone()) {
+        Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal,
+        decided => return decided,
+    };
+    let intent = opened.intent();
+    let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
+    check_not_rejected(&rows)?;
+    if rows.is_empty() {
+        return Err(missing);
+    }
+    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
+    decide(opened.clone().with_approvals(decoded.policy_query().valid_approvals(&ctx.bundle(), &rows, now())))
+}
+
+/// Logs why this node does not sign a client's request. A request that lacks approvals becomes pending.
+pub async fn queue_or_refuse(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    origin: Origin,
+    refusal: Refusal,
+) -> Refusal {
+    match refusal.reason {
+        Reason::ApprovalsRequired => queue_for_approval(ctx, opened, origin, refusal).await,
+        _ => decisions::log_refusal(ctx, opened, origin, refusal).await,
+    }
+}
+
+/// Checks that a request is still open: no approver has rejected it, and its client has not cancelled it.
+///
+/// # Errors
+/// `REJECTED`, `CANCELLED`; `STORAGE`, `TAMPERED`.
+pub fn check_open(ctx: &Pipeline, tenant: &Tenant, request: RequestId, rows: &[ApprovalRow]) -> Result<(), Refusal> {
+    check_not_rejected(rows)?;
+    cancel::check_not_cancelled(ctx, tenant, request)
+}
+
+/// Stores a client's request as pending approval and announces it to every node. Returns the error for the client.
+async fn queue_for_approval(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, origin: Origin, missing: Refusal) -> Refusal {
+    match start_pending(ctx, opened, origin.clone(), &missing).await {
+        Ok(name) => {
+            gossip::announce_to_all(ctx, &name).await;
+            missing
+        }
+        Err(refusal) if refusal.reason == Reason::Overloaded => {
+            decisions::log_refusal(ctx, opened, origin, refusal).await
+        }
+        Err(refusal) => refusal,
+    }
+}
+
+async fn start_pending(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    origin: Origin,
+    missing: &Refusal,
+) -> Result<RequestName, Refusal> {
+    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
+    let _lock = ctx.approvals.write_lock().await;
+    let is_new = store_pending(ctx, &decoded, origin, ctx.name(), missing).await?;
+    let intent = opened.intent();
+    let name = (intent.tenant.clone(), intent.request_id);
+    if is_new {
+        ctx.approvals.mark_changed(&name);
+    }
+    Ok(name)
+}
+
+/// Stores a request as pending, unless it already is under the active bundle. Returns whether it was newly stored. The
+/// caller must hold the guard of [`write_lock`](crate::node::approvals::Approvals::learning).
+async fn store_pending(
+    ctx: &Arc<Pipeline>,
+    decoded: &DecodedRequest,
+    origin: Origin,
+    owner: &NodeName,
+    missing: &Refusal,
+) -> Result<bool, Refusal> {
+    let (opened, intent) = (decoded.opened(), decoded.opened().intent());
+    let stored = pending_row(ctx, &intent.tenant, intent.request_id)?;
+    let is_new = stored.is_none_or(|row| row.bundle != ctx.bundle().digest());
+    let batch = if is_new {
+        let all = ctx.store.pending_approvals()?;
+        let tenants = tenants::in_roster(ctx.bundle().roster());
+        if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
+            let detail = format!(
+                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota"
+            );
+            return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
+        }
+        decoded.policy_query().pending_batch(&ctx.bundle(), owner, &ctx.boot, now())
+    } else {
+        WriteBatch::default()
+    };
+    decisions::log_pending(ctx, opened, origin, missing, batch).await?;
+    Ok(is_new)
+}
+
+/// Whether this node knows a request through the approval workflow: it is pending, has approvals, or was cancelled.
+pub fn is_known(ctx: &Pipeline, row: &RequestRow) -> bool {
+    let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
+    let is_pending = pending_row(ctx, tenant, request).is_ok_and(|row| row.is_some());
+    let has_approvals = || stored_approvals(ctx, tenant, request).is_ok_and(|rows| !rows.is_empty());
+    is_pending || has_approvals() || cancel::check_not_cancelled(ctx, tenant, request).is_err()
+}
+
+/// The stored row of a request, if it is pending approval here.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn pending_row(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Option<PendingApprovalRow>, Refusal> {
+    Ok(ctx.store.pending_approval(tenant, &request)?)
+}
+
+/// Whether a pending request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
+fn is_expired(row: &PendingApprovalRow, now: UnixMillis) -> bool {
+    now >= row.expires_at
+}
+
+/// Returns a request that is pending approval here, or the reason it is not pending.
+///
+/// # Errors
+/// `REQUEST_NOT_FOUND`, `REJECTED`, `CANCELLED`, `EXPIRED`, `NOT_WAITING`.
+pub fn find_pending(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<PendingApprovalRow, Refusal> {
+    cancel::check_not_cancelled(ctx, tenant, request)?;
+    if let Some(row) = pending_row(ctx, tenant, request)? {
+        return if is_expired(&row, now()) { Err(Reason::Expired.into()) } else { Ok(row) };
+    }
+    let row = ctx.store.request(tenant, &request)?.ok_or(Reason::RequestNotFound)?;
+    check_not_rejected(&stored_approvals(ctx, tenant, request)?)?;
+    Err(match row.state {
+        RequestState::Refused(reason) if reason == Reason::Expired.as_str() => Reason::Expired.into(),
+        RequestState::Received | RequestState::Refused(_) | RequestState::Completed(_) => Reason::NotWaiting.into(),
+    })
+}
+
+/// Accepts a signed approval or rejection from any client of the tenant. Returns the request, which may now have enough
+/// approvals.
+///
+/// # Errors
+/// A [`Refusal`] that says why the approval or rejection is invalid.
+pub async fn submit(ctx: &Arc<Pipeline>, tenant: &Tenant, envelope: Envelope) -> Result<PendingApprovalRow, Refusal> {
+    let malformed = |_| Refusal::new(Reason::Malformed).with("field", "approval");
+    let (claimed_tenant, request) = Approval::claimed_request(&envelope).map_err(malformed)?;
+    tracing::Span::current().record("request", request.to_string());
+    if claimed_tenant != *tenant {
+        return Err(Reason::Acl.into());
+    }
+    let row = find_pending(ctx, tenant, request)?;
+    let name = (tenant.clone(), request);
+    match accept_approval(ctx, &row, &envelope).await {
+        Ok(true) => {
+            ctx.approvals.mark_changed(&name);
+            gossip::announce_to_all(ctx, &name).await;
+        }
+        Ok(false) => {}
+        Err(refusal) => return Err(log_refused(ctx, request, refusal).await),
+    }
+    Ok(row)
+}
+
+/// Verifies and stores a signed approval or rejection, unless this node already has it. Returns whether it is new.
+async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope: &Envelope) -> Result<bool, Refusal> {
+    let is_duplicate = |stored: &[ApprovalRow]| stored.iter().filter_map(envelope_of).any(|e| e == *envelope);
+    // Check for a duplicate before decoding too. Every peer announces every approval, and the request may be large.
+    if is_duplicate(&stored_approvals(ctx, &row.tenant, row.request)?) {
+        return Ok(false);
+    }
+    let accept = async {
+        let decoded = decode_row(ctx, row).await?;
+        let _lock = ctx.approvals.write_lock().await;
+        let stored = stored_approvals(ctx, &row.tenant, row.request)?;
+        if is_duplicate(&stored) {
+            return Ok(false);
+        }
+        let approval = decoded.policy_query().check(&ctx.bundle(), envelope, &stored, now())?;
+        commit(ctx, verdict_batch(&approval, envelope, &ctx.boot, now())).await?;
+        tracing::info!(person = %approval.approver, verdict = ?approval.verdict, "an approver's decision was recorded");
+        Ok(true)
+    };
+    request::offload_for_row(ctx, row, accept).await
+}
+
+/// Logs why an approval or rejection was not accepted.
+async fn log_refused(ctx: &Arc<Pipeline>, request: RequestId, refusal: Refusal) -> Refusal {
+    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval was refused");
+    let body = EventBody::SessionFailed {
+        request_id: Some(request),
+        reason: refusal.reason.as_str().into(),
+        culprit: None,
+        missing: Vec::new(),
+    };
+    match commit(ctx, WriteBatch { writes: Vec::new(), log_entries: vec![ctx.log_entry(body)] }).await {
+        Ok(_) => refusal,
+        Err(storage) => storage,
+    }
+}
+
+/// Stores the leader-supplied approvals under which this node permits the request, so that they precede its vote in the
+/// audit log.
+///
+/// # Errors
+/// `REJECTED`; `STORAGE`.
+pub async fn store_approvals(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    approvals: &[Envelope],
+) -> Result<(), Refusal> {
+    if approvals.is_empty() {
+        return Ok(());
+    }
+    let intent = opened.intent();
+    let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
+    let batch = new_approvals_batch(approvals, &rows, &ctx.boot, now())?;
+    if batch.writes.is_empty() { Ok(()) } else { commit(ctx, batch).await }
+}

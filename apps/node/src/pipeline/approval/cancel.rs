@@ -1,0 +1,310 @@
+//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that
+//! have released nothing for it have durably promised never to do so. For an HSM key or a token domain, the home node's
+//! promise is enough. Cancelling a key's retirement or destruction needs enough promises that no majority remains, even
+//! if faulty nodes break theirs.
+
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::request;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::RequestName;
+use crate::state::disk::{CommitError, write};
+use crate::timings::timings;
+use futures_util::future::join_all;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tally_audit::event::EventBody;
+use tally_domain::cancel::{BadCancellation, Cancellation};
+use tally_domain::dsse::Envelope;
+use tally_domain::key::change::ShareChange;
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
+use tally_domain::ports::store::{
+    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
+};
+use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
+use tally_proto::v1;
+
+/// A node's answer to a cancellation.
+enum CancelResponse {
+    /// The node promises never to release anything for the request.
+    Promised,
+    /// The node had released its part of the result before the cancellation arrived.
+    Released,
+    /// The node has the request's result.
+    Completed(Vec<u8>),
+}
+
+/// Cancels a client's own request here and at as many nodes as needed. Repeating the call is harmless.
+///
+/// # Errors
+/// `ALREADY_SIGNED`; `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that says why the cancellation is
+/// invalid.
+pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
+    let cancellation = verify(ctx, &envelope)?;
+    if cancellation.client != *caller {
+        return Err(Reason::Acl.into());
+    }
+    tracing::Span::current().record("request", cancellation.request_id.to_string());
+    // This rejects another tenant's key, so it must run before anything is stored.
+    let (deciders, needed) = deciders(ctx, &cancellation).await?;
+    let own = store_cancellation(ctx, &envelope, &cancellation).await?;
+    let name = (cancellation.tenant.clone(), cancellation.request_id);
+    let (mut promised, mut released) = (0, 0);
+    let mut done = false;
+    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own).await {
+        match response {
+            CancelResponse::Completed(result) => {
+                done = true;
+                store_peer_result(ctx, &name, peer, result).await;
+            }
+            CancelResponse::Promised if deciders.contains(&peer) => promised += 1,
+            CancelResponse::Released if deciders.contains(&peer) => released += 1,
+            CancelResponse::Promised | CancelResponse::Released => {}
+        }
+    }
+    outcome(done, ResponseCounts { deciders: deciders.len(), needed, promised, released })?;
+    tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
+    Ok(name)
+}
+
+/// The answers of the deciders: the nodes that could release a part of the result.
+struct ResponseCounts {
+    deciders: usize,
+    needed: usize,
+    promised: usize,
+    released: usize,
+}
+
+/// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
+/// irrelevant, so the error omits them.
+fn outcome(done: bool, counts: ResponseCounts) -> Result<(), Refusal> {
+    let ResponseCounts { deciders, needed, promised, released } = counts;
+    let with_counts = |reason| {
+        let refusal = Refusal::new(reason).with("cancelled_at", promised.to_string());
+        refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
+    };
+    if done {
+        return Err(Refusal::new(Reason::AlreadySigned).with("detail", "the signature already exists"));
+    }
+    if deciders.saturating_sub(released) < needed {
+        return Err(with_counts(Reason::AlreadySigned));
+    }
+    if promised < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
+}
+
+/// Stores a cancellation received from a peer, and answers it.
+///
+/// # Errors
+/// A [`Refusal`] when the cancellation is not valid.
+pub async fn on_cancellation(
+    ctx: &Arc<Pipeline>,
+    envelope: &Envelope,
+) -> Result<v1::AnnounceApprovalResponse, Refusal> {
+    let cancellation = verify(ctx, envelope)?;
+    tracing::Span::current().record("request", cancellation.request_id.to_string());
+    Ok(match store_cancellation(ctx, envelope, &cancellation).await? {
+        CancelResponse::Promised => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
+        CancelResponse::Released => v1::AnnounceApprovalResponse::default(),
+        CancelResponse::Completed(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
+    })
+}
+
+/// The message that announces a request's cancellation to peers, if it was cancelled.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
+    let stored = ctx.store.cancellation(&name.0, &name.1)?;
+    let Some(row) = stored else { return Ok(None) };
+    let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
+    Ok(Some(announcement_of(&envelope)))
+}
+
+/// Checks that a request is not cancelled.
+///
+/// # Errors
+/// `CANCELLED`; `STORAGE`, `TAMPERED`.
+pub fn check_not_cancelled(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<(), Refusal> {
+    match ctx.store.cancellation(tenant, &request)? {
+        Some(_) => Err(Reason::Cancelled.into()),
+        None => Ok(()),
+    }
+}
+
+fn announcement_of(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
+    v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_out(envelope)), ..Default::default() }
+}
+
+/// Verifies a cancellation. It must be signed by a client in the roster, for the client's own tenant and this cluster.
+fn verify(ctx: &Pipeline, envelope: &Envelope) -> Result<Cancellation, Refusal> {
+    let bundle = ctx.bundle();
+    let roster = bundle.roster();
+    let malformed = |bad| match bad {
+        BadCancellation::NotCanonical => Refusal::new(Reason::Malformed).with("field", "cancellation"),
+        BadCancellation::Signature => Reason::IntentSignature.into(),
+    };
+    let client = Cancellation::claimed_client(envelope).map_err(malformed)?;
+    let roster_client = roster.client(&client).ok_or(Reason::UnknownClient)?;
+    let cancellation = roster_client.verify_cancellation(envelope).map_err(malformed)?;
+    if cancellation.tenant != roster_client.tenant || cancellation.cluster != roster.cluster {
+        return Err(Reason::Acl.into());
+    }
+    if !Action::CANCELLABLE.contains(&cancellation.action) {
+        let detail =
+            "only requests to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled";
+        return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
+    }
+    Ok(cancellation)
+}
+
+/// Stores a cancellation unless the request is completed, and returns this node's answer. The promise is permanent: the
+/// store accepts no vote or release after the cancellation.
+async fn store_cancellation(
+    ctx: &Arc<Pipeline>,
+    envelope: &Envelope,
+    cancellation: &Cancellation,
+) -> Result<CancelResponse, Refusal> {
+    let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
+    let _lock = ctx.approvals.write_lock().await;
+    let row = ctx.store.request(tenant, &request)?;
+    if row.as_ref().is_some_and(|row| row.reserved_id.client != cancellation.client) {
+        return Err(Reason::Acl.into());
+    }
+    if ctx.store.cancellation(tenant, &request)?.is_none() {
+        let write_batch = write_batch(ctx, envelope, cancellation);
+        match write(ctx, write_batch).await {
+            Ok(()) => ctx.approvals.mark_changed(&(tenant.clone(), request)),
+            Err(CommitError::Store(StoreError::Conflict(Conflict::Completed))) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let row = ctx.store.request(tenant, &request)?;
+    if let Some(RequestState::Completed(result)) = row.map(|row| row.state) {
+        return Ok(CancelResponse::Completed(result));
+    }
+    let attempts = ctx.store.attempts(tenant, &request)?;
+    let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
+    // The machine that previously ran this node may have released its part of the result.
+    let released_before_sync =
+        ctx.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
+    Ok(if released || released_before_sync { CancelResponse::Released } else { CancelResponse::Promised })
+}
+
+fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {
+    let (tenant, request, at) = (cancellation.tenant.clone(), cancellation.request_id, now());
+    let reservation = ReserveId {
+        tenant: tenant.clone(),
+        request,
+        intent_digest: cancellation.intent_digest,
+        client: cancellation.client.clone(),
+        key: cancellation.key.clone(),
+        action: cancellation.action,
+        at,
+    };
+    let row = CancellationRow { tenant, request, envelope: envelope.encode_to_vec(), at };
+    WriteBatch {
+        writes: vec![Write::ReserveId(reservation), Write::Approval(ApprovalWrite::Cancel(row))],
+        log_entries: vec![ctx.log_entry(EventBody::Cancelled { cancellation: envelope.clone() })],
+    }
+}
+
+/// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
+/// result.
+async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    let holders = key_holders(ctx, cancellation).await?;
+    let bundle = ctx.bundle();
+    let votes = match KeyRetirement::of(cancellation.action) {
+        Some(_) => RetirementCertificate::votes_needed(bundle.roster()),
+        None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::of(bundle.roster()).votes(),
+        None => return Ok(holders),
+    };
+    let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
+    let honest = all.len().saturating_sub(votes) + 1;
+    // A faulty node may promise and still vote.
+    let needed = honest + usize::from(bundle.roster().tolerance.faulty);
+    Ok((all, needed))
+}
+
+/// As `deciders`, for a request that uses a key.
+async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    if let Some(held) = ctx.hsm_keys.get(&cancellation.key) {
+        let own = held.record.tenant == cancellation.tenant;
+        return if own { Ok((vec![held.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };
+    }
+    for peer in ctx.peers.by_reachability() {
+        if let Some((record, _)) = request::get_or_fetch_key(ctx, &peer, &cancellation.key).await {
+            if record.tenant != cancellation.tenant {
+                break;
+            }
+            // The promising nodes must intersect every signer set, including those of the holders before a reshare.
+            let former = ctx.past_epochs.former_holders(&cancellation.key, cancellation.request_id, &*ctx.store)?;
+            let holders: BTreeSet<_> =
+                former.iter().chain([&*record]).flat_map(|one| one.participants.clone()).collect();
+            let t = former.iter().map(|one| one.threshold.t()).fold(record.threshold.t(), u8::min);
+            let needed = holders.len() + 1 - usize::from(t);
+            return Ok((holders.into_iter().collect(), needed));
+        }
+    }
+    Err(Reason::KeyNotFound.into())
+}
+
+/// The answers of this node and of all reachable ones.
+async fn collect_responses(
+    ctx: &Arc<Pipeline>,
+    envelope: &Envelope,
+    cancellation: &Cancellation,
+    own: CancelResponse,
+) -> Vec<(NodeName, CancelResponse)> {
+    let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
+        let (ctx, request) = (ctx.clone(), announcement_of(envelope));
+        async move {
+            let call = ctx.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
+            let response = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
+            let response = response.inspect_err(|refusal| {
+                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
+            });
+            let response = match response.ok()? {
+                v1::AnnounceApprovalResponse { never: true, .. } => CancelResponse::Promised,
+                v1::AnnounceApprovalResponse { result, .. } if result.is_empty() => CancelResponse::Released,
+                v1::AnnounceApprovalResponse { result, .. } => CancelResponse::Completed(result),
+            };
+            Some((peer, response))
+        }
+    });
+    let mut all: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+    all.push((ctx.name().clone(), own));
+    tracing::debug!(request = %cancellation.request_id, answers = all.len(), "collected responses to a cancellation");
+    all
+}
+
+/// Verifies and stores a peer's result for a request that is pending here.
+async fn store_peer_result(ctx: &Arc<Pipeline>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
+    let Ok(Some(row)) = ctx.store.pending_approval(&name.0, &name.1) else { return };
+    let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
+    let done = v1::CompleteRequest { intent: Some(wire::envelope_out(&intent)), result, leaf: None };
+    if let Err(refusal) = request::store_result(ctx, peer, done).await {
+        tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result was not accepted");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn counts(promised: usize, released: usize) -> ResponseCounts {
+        ResponseCounts { deciders: 3, needed: 2, promised, released }
+    }
+
+    #[test]
+    fn cancel_error_includes_node_counts_only_if_they_decide_the_outcome() {
+        let signed = outcome(true, counts(0, 0)).unwrap_err();
+        assert_eq!(signed.reason, Reason::AlreadySigned);
+        assert_eq!(signed.metadata.keys().collect::<Vec<_>>(), ["detail"]);
+        let released = outcome(false, counts(1, 2)).unwrap_err();
+        assert_eq!((released.reason, &*released.metadata["released_at"]), (Reason::AlreadySigned, "2"));
+        let doubt = outcome(false, counts(1, 1)).unwrap_err();
+        assert_eq!((doubt.reason, &*doubt.metadata["cancelled_at"]), (Reason::InDoubt, "1"));
+        assert!(outcome(false, counts(2, 1)).is_ok());
+    }
+}

@@ -1,0 +1,244 @@
+//! Encodes pending requests for clients and approvers.
+
+use super::{DecodedRequest, decode_row, stored_approvals};
+use crate::clock::now;
+use crate::pipeline::request::offload_for_row;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::approvals::SigningFailure;
+use std::sync::Arc;
+use tally_domain::approval::Verdict;
+use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow};
+use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
+use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
+use tally_proto::v1;
+use tally_signer::approval::ApprovalState;
+
+/// State of a request that has enough approvals.
+const APPROVED: &str = "approved";
+
+/// One pending request in full.
+///
+/// # Errors
+/// A [`Refusal`] when this node cannot decode it.
+pub async fn view(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
+    let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+    view_with(ctx, row, &approvals).await
+}
+
+async fn view_with(
+    ctx: &Arc<Pipeline>,
+    row: &PendingApprovalRow,
+    approvals: &[ApprovalRow],
+) -> Result<v1::PendingRequest, Refusal> {
+    offload_for_row(ctx, row, async { Ok(pending_out(ctx, row, &decode_row(ctx, row).await?, approvals)) }).await
+}
+
+/// Lists the tenant's pending requests, without the summaries that approvers sign. Omits requests that this node cannot
+/// currently decode.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub async fn list_pending(ctx: &Arc<Pipeline>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
+    let rows = ctx.store.pending_approvals()?;
+    let mut all = Vec::new();
+    let at = now();
+    let open = |row: &&PendingApprovalRow| {
+        !super::is_expired(row, at)
+            && crate::pipeline::approval::cancel::check_not_cancelled(ctx, &row.tenant, row.request).is_ok()
+    };
+    for row in rows.iter().filter(|row| row.tenant == *tenant).filter(open) {
+        if let Ok(full) = view_with(ctx, row, &stored_approvals(ctx, &row.tenant, row.request)?).await {
+            all.push(v1::PendingRequest {
+                summary: String::new(),
+                approvers: Vec::new(),
+                initiators: Vec::new(),
+                ..full
+            });
+        }
+    }
+    Ok(all)
+}
+
+/// Lists the tenant's requests whose approval period is over, as expired, rejected or cancelled. They can no longer be
+/// approved or rejected.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
+    // In this order, a request that ends between the two reads is in both lists, not in neither.
+    let (mut past, at) = (ctx.store.pending_approvals()?, now());
+    let mut rows = ctx.store.ended_approvals(tenant)?;
+    past.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
+    past.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
+    rows.extend(past);
+    let mut all = Vec::new();
+    for row in rows {
+        let request = ctx.store.request(&row.tenant, &row.request)?;
+        let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+        let closed_reason =
+            super::check_open(ctx, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
+        let state = match closed_reason {
+            None => "expired",
+            Some(Reason::Rejected) => "rejected",
+            Some(Reason::Cancelled) => "cancelled",
+            Some(other) => return Err(other.into()),
+        };
+        all.extend(request.map(|request| v1::PendingRequest {
+            node: ctx.name().to_string(),
+            tenant: row.tenant.to_string(),
+            request_id: row.request.0.to_vec(),
+            client: request.reserved_id.client.to_string(),
+            key: request.reserved_id.key.to_string(),
+            intent_digest: request.reserved_id.intent_digest.0.to_vec(),
+            bundle_digest: row.bundle.0.to_vec(),
+            summary_digest: row.summary.0.to_vec(),
+            expires_at_ms: row.expires_at.0,
+            owner: row.owner.to_string(),
+            state: state.into(),
+            said: approvals.iter().map(decision_out).collect(),
+            ..v1::PendingRequest::default()
+        }));
+    }
+    Ok(all)
+}
+
+/// Adds a request's approvals and rejections. For a pending request, also adds the missing approvals.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub async fn with_approvals(
+    ctx: &Arc<Pipeline>,
+    mut request: v1::Request,
+    tenant: &Tenant,
+) -> Result<v1::Request, Refusal> {
+    let Some(id) = tally_domain::RequestId::from_slice(&request.request_id) else { return Ok(request) };
+    let rows = stored_approvals(ctx, tenant, id)?;
+    request.said = rows.iter().map(decision_out).collect();
+    if let Some(row) = super::pending_row(ctx, tenant, id)?
+        && super::check_open(ctx, tenant, id, &rows).is_ok()
+    {
+        // Decoding may need peers, so only the owner replica can continue.
+        ctx.check_owner()?;
+        let pending = view(ctx, &row).await.ok();
+        // An approved request may be being signed at this moment.
+        let approved = pending.as_ref().is_some_and(|pending| pending.state == APPROVED);
+        if super::is_expired(&row, now()) && !approved {
+            mark_expired(&mut request);
+        } else {
+            mark_awaiting(&mut request);
+            request.pending = pending;
+        }
+    }
+    Ok(request)
+}
+
+fn mark_awaiting(request: &mut v1::Request) {
+    request.state = v1::RequestState::AwaitingApproval.into();
+    request.reason = String::new();
+}
+
+fn mark_expired(request: &mut v1::Request) {
+    request.state = v1::RequestState::Refused.into();
+    request.reason = Reason::Expired.as_str().into();
+}
+
+/// A request as lists show it: marked as pending, without the details of the missing approvals.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn with_pending_state(ctx: &Pipeline, mut request: v1::Request, tenant: &Tenant) -> Result<v1::Request, Refusal> {
+    if request.state() != v1::RequestState::Completed
+        && let Some(id) = tally_domain::RequestId::from_slice(&request.request_id)
+        && let Some(row) = super::pending_row(ctx, tenant, id)?
+        && super::check_open(ctx, tenant, id, &stored_approvals(ctx, tenant, id)?).is_ok()
+    {
+        if super::is_expired(&row, now()) { mark_expired(&mut request) } else { mark_awaiting(&mut request) }
+    }
+    Ok(request)
+}
+
+fn pending_out(
+    ctx: &Pipeline,
+    row: &PendingApprovalRow,
+    decoded: &DecodedRequest,
+    approvals: &[ApprovalRow],
+) -> v1::PendingRequest {
+    // Use one bundle throughout: another may become active meanwhile.
+    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), ctx.bundle(), now());
+    let summary = query.summary(&bundle);
+    let valid = query.valid_approvals(&bundle, approvals, now);
+    let counts = |row: &&ApprovalRow| {
+        let envelope = tally_signer::approval::envelope_of(row);
+        row.verdict == Verdict::Reject || envelope.is_some_and(|e| valid.contains(&e))
+    };
+    let mut blocker = SigningFailure::default();
+    let (state, reason, needs) = match query.approval_state(&bundle, approvals, now) {
+        ApprovalState::Pending(needs) => ("waiting", String::new(), needs),
+        ApprovalState::Approved => {
+            blocker = ctx.approvals.last_failure(&(row.tenant.clone(), row.request)).unwrap_or_default();
+            (APPROVED, std::mem::take(&mut blocker.reason), Vec::new())
+        }
+        ApprovalState::Rejected(_) => ("rejected", String::new(), Vec::new()),
+        ApprovalState::Denied(refusal) => ("denied", refusal.reason.as_str().into(), Vec::new()),
+    };
+    let approvers = bundle.approvers(&query.needs(&bundle, now), &intent.client);
+    v1::PendingRequest {
+        node: ctx.name().to_string(),
+        tenant: intent.tenant.to_string(),
+        request_id: intent.request_id.0.to_vec(),
+        client: intent.client.to_string(),
+        key: intent.key.to_string(),
+        intent_digest: decoded.opened().digest().0.to_vec(),
+        bundle_digest: bundle.digest().0.to_vec(),
+        summary: summary.text,
+        summary_digest: summary.digest.0.to_vec(),
+        expires_at_ms: intent.expires_at.0,
+        owner: row.owner.to_string(),
+        signers: decoded.signers(),
+        state: state.into(),
+        reason,
+        needs: needs.iter().map(need).collect(),
+        said: approvals.iter().filter(counts).map(decision_out).collect(),
+        approvers: approvers.into_iter().map(|(name, keys)| approver(&name, &keys)).collect(),
+        limit: blocker.limit,
+        room_at_ms: blocker.available_at.map_or(0, |at| at.0),
+        initiators: bundle.operators(&intent.client).iter().map(|(name, keys)| approver(name, keys)).collect(),
+    }
+}
+
+fn need(need: &ApprovalRequirement) -> v1::ApprovalNeed {
+    v1::ApprovalNeed { paths: need.paths.iter().map(path).collect() }
+}
+
+fn path(path: &ApprovalPath) -> v1::ApprovalPath {
+    let quorums = |all: &[Quorum]| all.iter().map(quorum).collect();
+    v1::ApprovalPath { rule: path.rule.clone(), needed: quorums(&path.needed), missing: quorums(&path.missing) }
+}
+
+fn quorum(quorum: &Quorum) -> v1::GroupQuorum {
+    v1::GroupQuorum { group: quorum.group.clone(), persons: u32::try_from(quorum.needed).unwrap_or(u32::MAX) }
+}
+
+fn decision_out(row: &ApprovalRow) -> v1::PersonSaid {
+    let verdict = match row.verdict {
+        Verdict::Approve => "approved",
+        Verdict::Reject => "rejected",
+    };
+    let envelope = tally_signer::approval::envelope_of(row).unwrap_or_default();
+    let key_id = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
+    // Clients of the first release refuse a `key` that they cannot read.
+    let (key, passkey) =
+        if key_id.starts_with(passkey::PREFIX) { (String::new(), key_id) } else { (key_id, String::new()) };
+    v1::PersonSaid {
+        person: row.approver.to_string(),
+        verdict: verdict.into(),
+        at_ms: row.at.0,
+        key,
+        passkey,
+        reason: Approval::reason(&envelope),
+    }
+}
+
+fn approver(name: &tally_domain::ApproverName, keys: &[tally_domain::dsse::VerifyingKey]) -> v1::Approver {
+    v1::Approver { person: name.to_string(), keys: keys.iter().map(ToString::to_string).collect() }
+}

@@ -1,0 +1,176 @@
+//! Velocity limits at this node: a request's charges, the known reservations, and the calls for votes. A limit has one
+//! bucket (`BucketId`) for each value that it counts separately. `home` covers work that a home node does alone, and
+//! `usage` reports usage.
+
+pub mod home;
+pub mod usage;
+
+use crate::clock::now;
+use crate::net::wire;
+use crate::pipeline::state::Pipeline;
+use crate::randomness::fresh_rng;
+use crate::state::inbox::Inbound;
+use std::sync::Arc;
+use tally_domain::dsse::Envelope;
+use tally_domain::ports::store::Write;
+use tally_domain::reservation::{BucketLedger, Claimant};
+use tally_domain::{BucketId, Charge, Digest, Interval, NodeName, Refusal, Reservations, UnixMillis};
+use tally_policy::{Bundle, DecisionRequest, PolicyAction};
+use tally_proto::v1;
+use tally_signer::admit::{Permit, SignRequest};
+use tally_signer::lead::{NoVote, read_vote};
+use tally_signer::member::VoteOutcome;
+use tally_signer::reservations::buckets::{self, LimitBuckets};
+use tally_signer::reservations::{BucketConflict, BudgetExhausted, BudgetSearch, FreeBudget, HomeWork};
+use tokio::sync::mpsc;
+
+/// The charges of a signature on the bundle's limits.
+///
+/// # Errors
+/// `VELOCITY_LIMIT` when a limit would never allow it, however much of it is left.
+pub fn charges(bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
+    let intent = subject.intent();
+    let action = PolicyAction::Sign(subject.facts());
+    let request = DecisionRequest::of(intent, action);
+    tally_policy::charges(bundle, &request)
+        .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))
+}
+
+/// Returns the writes that store the names of a request's limit buckets, except names already stored since startup.
+pub fn bucket_name_writes(ctx: &Pipeline, permit: &Permit) -> Vec<Write> {
+    if permit.charges().iter().all(|charge| ctx.named_buckets.contains(&charge.bucket)) {
+        return Vec::new();
+    }
+    let subject = permit.subject();
+    let intent = subject.intent();
+    let action = PolicyAction::Sign(subject.facts());
+    let request = DecisionRequest::of(intent, action);
+    let mut named = tally_policy::buckets(&ctx.bundle(), &request);
+    named.retain(|named| ctx.named_buckets.insert(named.bucket));
+    named.into_iter().map(Write::NameBucket).collect()
+}
+
+/// As [`bucket_name_writes`], for work that a home node (this node or another) does alone.
+pub fn home_bucket_name_writes(ctx: &Pipeline, work: &HomeWork) -> Vec<Write> {
+    let new = work.buckets().iter().filter(|named| ctx.named_buckets.insert(named.bucket));
+    new.cloned().map(Write::NameBucket).collect()
+}
+
+/// Finds free ranges of budget for this node's own work, from its known reservations and those that voters have
+/// reported to `search`. The ranges are not locked, because `home` runs one search at a time.
+///
+/// # Errors
+/// [`BudgetExhausted`]; `STORAGE`.
+pub fn find_budget(
+    ctx: &Pipeline,
+    holder: &Claimant,
+    search: &BudgetSearch,
+) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
+    buckets::find_budget(ctx, holder, search, now(), &mut fresh_rng())
+}
+
+/// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
+/// (`room_in_s`), based on the reservations that this node knows and assuming no new ones. If many reservations must
+/// expire first, the time is a lower bound.
+///
+/// # Errors
+/// `STORAGE`.
+pub fn refuse_exhausted(
+    ctx: &Pipeline,
+    holder: &Claimant,
+    charges: &[Charge],
+    full: BudgetExhausted,
+) -> Result<Refusal, Refusal> {
+    buckets::exhausted_refusal(ctx, holder, charges, full, now())
+}
+
+/// As [`buckets::in_the_way`], for any claimant.
+///
+/// # Errors
+/// As [`buckets::in_the_way`].
+pub fn conflicts_of(
+    ctx: &Pipeline,
+    holder: &Claimant,
+    reservations: &Reservations,
+) -> Result<Vec<BucketConflict>, Refusal> {
+    buckets::find_conflicts(ctx, holder, Some(reservations))
+}
+
+/// Builds the vote request for a node outside the signer set S.
+pub fn vote_request(ctx: &Pipeline, envelope: &Envelope, approvals: &[Envelope], vote: Vec<u8>) -> v1::VoteRequest {
+    v1::VoteRequest {
+        intent: Some(wire::envelope_out(envelope)),
+        vote,
+        bundle_digest: ctx.bundle().digest().0.to_vec(),
+        approvals: approvals.iter().map(wire::envelope_out).collect(),
+        told: None,
+    }
+}
+
+/// Asks voters, each in a task of its own; their answers arrive in `inbox`.
+pub fn request_votes(
+    ctx: &Arc<Pipeline>,
+    inbox: &mpsc::Sender<Inbound>,
+    voters: Vec<NodeName>,
+    request: &v1::VoteRequest,
+) {
+    for voter in voters {
+        let (ctx, inbox, request) = (ctx.clone(), inbox.clone(), request.clone());
+        tokio::spawn(async move {
+            let mut response = ctx.peers.call(&voter, |mut p| async move { p.vote(request).await }).await;
+            if let Ok(response) = &mut response {
+                ctx.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_in));
+            }
+            // The session may have ended meanwhile, and then needs no answer.
+            let _ = inbox.send(to_inbound(voter, response)).await;
+        });
+    }
+}
+
+fn to_inbound(voter: NodeName, response: Result<v1::VoteResponse, Refusal>) -> Inbound {
+    let response = response.map(|response| match response.vote {
+        Some(vote) => VoteOutcome::Vote(wire::signed_message_in(vote)),
+        None => VoteOutcome::Conflict(conflicts_in(&response.in_the_way)),
+    });
+    match read_vote(&voter, response) {
+        Ok(vote) => Inbound::Vote(vote),
+        Err(NoVote { why: refusal, conflicts }) => Inbound::NoVote(voter, refusal, conflicts),
+    }
+}
+
+/// Converts conflicting reservations to the wire format.
+pub fn conflicts_out(found: &[BucketConflict]) -> Vec<v1::InTheWay> {
+    let range = |i: &Interval| [i.from().to_be_bytes(), i.to().to_be_bytes()].concat();
+    let one =
+        |f: &BucketConflict| v1::InTheWay { line: f.bucket.0.0.to_vec(), taken: f.taken.iter().map(range).collect() };
+    found.iter().map(one).collect()
+}
+
+/// Parses the conflicting reservations that a voter reports. They are only a hint, so malformed ones are skipped.
+pub fn conflicts_in(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
+    let number = |bytes: &[u8]| bytes.try_into().ok().map(u128::from_be_bytes);
+    let range = |bytes: &Vec<u8>| {
+        let (from, to) = bytes.split_at_checked(16)?;
+        Interval::new(number(from)?, number(to)?)
+    };
+    let one = |f: &v1::InTheWay| {
+        let taken: Vec<_> = f.taken.iter().filter_map(range).collect();
+        Some(BucketConflict { bucket: BucketId(Digest::from_slice(&f.line)?), taken })
+    };
+    found.iter().filter_map(one).collect()
+}
+
+impl LimitBuckets for Pipeline {
+    fn with_ledger<T>(&self, bucket: BucketId, inspect: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal> {
+        Ok(self.buckets.with_bucket(&*self.store, bucket, inspect)?)
+    }
+
+    fn with_budget<T>(
+        &self,
+        charge: &Charge,
+        at: UnixMillis,
+        inspect: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
+    ) -> Result<T, Refusal> {
+        Ok(self.buckets.with_budget(&*self.store, charge, at, inspect)?)
+    }
+}

@@ -1,0 +1,171 @@
+//! Detached content, which is sent separately from its intent. A client uploads it to one node. Every other node
+//! fetches it from the peer that sent the intent. A node checks it against the hash that the client signed, writes it
+//! to its audit log once, and then always reads it from there.
+
+use super::offload_if;
+use crate::net::links::PEER_MESSAGE_MAX_BYTES;
+use crate::pipeline::state::Pipeline;
+use crate::state::disk::commit;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use std::sync::Arc;
+use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, Origin};
+use tally_domain::detached::{ContentId, ContentRef};
+use tally_domain::dsse::Envelope;
+use tally_domain::ports::store::{Write, WriteBatch};
+use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::{self, VerifiedIntent};
+
+/// Content pieces in one response to a peer. Each piece is one audit log entry.
+const FETCH_CHUNKS: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_CHUNK_BYTES;
+
+/// Concurrent calls to a peer, with which the largest content takes eight round trips. Their 2 MiB must arrive within
+/// one call timeout, which needs a link of 4 Mbit/s.
+const CONCURRENT_FETCHES: usize = 8;
+
+/// Verifies an intent. If the sender is a client, the intent must be its own. Attaches any detached content and makes
+/// sure that it is in the audit log.
+///
+/// # Errors
+/// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
+pub async fn verify_with_content(
+    ctx: &Arc<Pipeline>,
+    envelope: Envelope,
+    from: &Origin,
+) -> Result<VerifiedIntent, Refusal> {
+    let opened = admit::verify_intent(&ctx.bundle(), envelope)?;
+    let intent = opened.intent();
+    if matches!(from, Origin::Client(caller) if *caller != intent.client) {
+        return Err(Reason::UnknownClient.into());
+    }
+    let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
+    offload_if(ctx, true, Box::pin(attach(ctx, opened, content_ref, id, from))).await
+}
+
+async fn attach(
+    ctx: &Arc<Pipeline>,
+    opened: VerifiedIntent,
+    content_ref: ContentRef,
+    id: ContentId,
+    from: &Origin,
+) -> Result<VerifiedIntent, Refusal> {
+    if ctx.store.content_entry(&id)?.is_none() {
+        check_edition(opened.edition())?;
+        match from {
+            // The client is redirected to the key's home node, and this node stores nothing of the request.
+            Origin::Client(_) if has_other_home(ctx, opened.intent()) => {
+                ctx.contents.remove(id);
+                return Ok(opened);
+            }
+            Origin::Client(_) => log(ctx, id, || ctx.contents.uploaded(id)).await?,
+            Origin::Peer(peer) => fetch(ctx, peer.clone(), content_ref, id).await?,
+        }
+    }
+    opened.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
+}
+
+/// Refuses detached content under a bundle of the first edition, where nodes may run that do not read it.
+///
+/// # Errors
+/// `OVERSIZED`.
+pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
+    let detail =
+        "a file of more than 64 KiB needs a policy bundle with `edition = 2`; until then 256 transfers fit at most";
+    if edition < Edition::Two { Err(Refusal::new(Reason::Oversized).with("detail", detail)) } else { Ok(()) }
+}
+
+fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {
+    ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *ctx.name())
+}
+
+/// Returns a copy of an intent with its detached content attached, for a policy query, or `None` if no content is
+/// missing. Uses the content that `sender` uploaded, from memory or from the log.
+///
+/// # Errors
+/// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub fn attached(ctx: &Pipeline, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
+    let Some(content_ref) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
+    let id = content_ref.id(&intent.tenant, sender);
+    let content = ctx.contents.uploaded(id).map_or_else(|| read(ctx, content_ref, id), Ok)?;
+    intent.clone().attach(content).map(Some).map_err(|_| Reason::Tampered.into())
+}
+
+/// Answers a peer that fetches a content.
+///
+/// # Errors
+/// `MALFORMED`, `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub fn on_fetch(ctx: &Pipeline, request: &v1::FetchContentRequest) -> Result<v1::FetchContentResponse, Refusal> {
+    let id = Digest::from_slice(&request.id).map(ContentId).ok_or_else(|| Refusal::malformed("id"))?;
+    Ok(v1::FetchContentResponse { pieces: read_chunks(ctx, id, request.first_piece, FETCH_CHUNKS)? })
+}
+
+/// A content from the log.
+///
+/// # Errors
+/// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub(super) fn read_verified(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    Ok(Some(read(ctx, content_ref, id)?).filter(|content| content_ref.matches(content)).ok_or(Reason::Tampered)?)
+}
+
+/// A content from the log; the caller checks its hash.
+fn read(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    read_chunks(ctx, id, 0, content_ref.size().div_ceil(CONTENT_CHUNK_BYTES))
+}
+
+/// Up to `count` pieces of a content from the log, joined.
+fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
+    let first_entry = ctx.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
+    let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
+    for entry in ctx.store.log_entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
+        match Event::from_entry(&entry).map_err(|_| Reason::Tampered)?.body {
+            EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
+            _ => break,
+        }
+    }
+    Ok(bytes)
+}
+
+/// Writes a content into the log, unless it is there.
+async fn log(ctx: &Arc<Pipeline>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
+    let _logging = ctx.contents.log_lock.lock().await;
+    if ctx.store.content_entry(&id)?.is_none() {
+        let entry = |chunk: &[u8]| ctx.log_entry(EventBody::Content { id, chunk: chunk.to_vec() });
+        let entries = content().ok_or(Reason::ContentMissing)?.chunks(CONTENT_CHUNK_BYTES).map(entry).collect();
+        commit(ctx, WriteBatch { writes: vec![Write::IndexContent(id)], log_entries: entries }).await?;
+    }
+    ctx.contents.remove(id);
+    Ok(())
+}
+
+/// Fetches content into the audit log. The fetch continues if the peer's call ends first, so that over a slow link the
+/// peer's retry finds the content here.
+async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id: ContentId) -> Result<(), Refusal> {
+    let (ctx, guard) = (ctx.clone(), ctx.contents.fetch_lock(&peer).await);
+    if ctx.store.content_entry(&id)?.is_some() {
+        return Ok(());
+    }
+    let work = tokio::spawn(async move {
+        let _turn = guard;
+        let calls = content_ref.size().div_ceil(FETCH_CHUNKS * CONTENT_CHUNK_BYTES);
+        let responses = stream::iter((0..).step_by(FETCH_CHUNKS).take(calls)).map(|first_piece| {
+            let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
+            ctx.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
+        });
+        let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(|response| response.pieces).try_concat().await;
+        // The client cannot fix this, so report this node as temporarily unavailable.
+        let unavailable = |reason: Reason| {
+            tracing::warn!(%peer, reason = reason.as_str(), "cannot fetch a request's content");
+            Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}"))
+        };
+        let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
+        let checked = async {
+            if content_ref.matches(&content) {
+                log(&ctx, id, || Some(content)).await
+            } else {
+                Err(unavailable(Reason::ProtocolViolation))
+            }
+        };
+        offload_if(&ctx, true, checked).await
+    });
+    work.await.map_err(|_| Reason::Bug)?
+}

@@ -1,0 +1,329 @@
+//! Logs each received intent and its decision, including denials, before the node responds.
+
+use super::clocks;
+use super::content::verify_with_content;
+use crate::clock::now;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::logged_decisions::Decision;
+use crate::state::disk::commit;
+use crate::telemetry::metrics::names::REFUSALS;
+use std::sync::Arc;
+use tally_audit::event::{BucketSnapshot, EventBody, Origin};
+use tally_domain::dsse::{Envelope, content_digest};
+use tally_domain::ports::store::{ApprovalWrite, PendingApprovalRow, ReserveId, Write, WriteBatch};
+use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
+use tally_signer::admit::{self, VerifiedIntent, verdict};
+use tally_signer::hsm_sign;
+use tally_signer::request::Operation as _;
+use tally_signer::retirement::RetirementRequest;
+use tally_signer::shares::ChangeShares;
+use tally_signer::tokens;
+use tally_signer::veto::while_bundle_active;
+use tally_signer::wrap;
+use tally_tokenization::plaintext::{contains_pan, field_with_pan};
+
+/// Longest summary of a request in the log.
+const SUMMARY_MAX_CHARS: usize = 512;
+
+/// Verifies an intent that a client has sent, which must be its own. If that fails, logs the intent with the error.
+///
+/// # Errors
+/// As [`verify_with_content`].
+pub async fn verify_intent(
+    ctx: &Arc<Pipeline>,
+    caller: ClientId,
+    envelope: Envelope,
+) -> Result<(VerifiedIntent, Origin), Refusal> {
+    let origin = Origin::Client(caller);
+    match verify_with_content(ctx, envelope.clone(), &origin).await {
+        Ok(opened) => {
+            tracing::Span::current().record("request", opened.intent().request_id.to_string());
+            Ok((opened, origin))
+        }
+        Err(refusal) => Err(refuse_unverified(ctx, &envelope, origin, refusal).await),
+    }
+}
+
+/// Logs an intent that failed verification, and returns the error. If the intent contains a card number, only the error
+/// is logged.
+pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
+    let received = EventBody::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
+    let has_card = match Intent::read_unverified(envelope) {
+        Ok(intent) => field_with_pan(&intent).is_some(),
+        Err(_) => contains_pan(&envelope.payload),
+    };
+    let failed = EventBody::SessionFailed {
+        request_id: None,
+        reason: refusal.reason.as_str().into(),
+        culprit: None,
+        missing: Vec::new(),
+    };
+    let received = Some(received).filter(|_| !has_card);
+    let log_entries = received.into_iter().chain([failed]).map(|body| ctx.log_entry(body)).collect();
+    match commit(ctx, WriteBatch { writes: Vec::new(), log_entries }).await {
+        Ok(_) => refusal,
+        Err(storage) => storage,
+    }
+}
+
+/// Logs a permit and reserves the request ID for this intent. `extra_writes` holds other writes that must be durable
+/// before the work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for
+/// the log.
+///
+/// # Errors
+/// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
+pub async fn log_permit_with_usage(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    from: Origin,
+    rule: &str,
+    summary: &str,
+    extra_writes: Vec<Write>,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
+) -> Result<(), Refusal> {
+    let batch = permit_batch(ctx, opened, from.clone(), rule, summary, extra_writes, limits);
+    commit_permit(ctx, opened, from, rule, batch).await
+}
+
+/// Commits a write batch that contains a [`permit_batch`]. Logs the conflict if the store rejects it.
+///
+/// # Errors
+/// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
+pub async fn commit_permit(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    from: Origin,
+    rule: &str,
+    batch: WriteBatch,
+) -> Result<(), Refusal> {
+    match commit(ctx, batch).await {
+        Ok(_) => {
+            note_permit(ctx, opened, rule);
+            Ok(())
+        }
+        Err(changed) if changed.reason == Reason::BundleMismatch => Err(changed),
+        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
+    }
+}
+
+/// Builds the write batch of [`log_permit_with_usage`], for a caller that extends it and commits it with
+/// [`commit_permit`]. The store accepts it only while the deciding bundle is active. A permit that is already in the
+/// log is not logged again.
+pub fn permit_batch(
+    ctx: &Pipeline,
+    opened: &VerifiedIntent,
+    from: Origin,
+    rule: &str,
+    summary: &str,
+    extra_writes: Vec<Write>,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
+) -> WriteBatch {
+    let writes = std::iter::once(reserve_id(opened)).chain(extra_writes).collect();
+    let log_entries = match ctx.logged_decisions.is_new(opened, &Decision::of(opened, Ok(rule))) {
+        true => log_entries(ctx, opened, from, Ok(rule), summary, limits()),
+        false => Vec::new(),
+    };
+    while_bundle_active(WriteBatch { writes, log_entries }, opened.bundle())
+}
+
+/// Remembers that a permit is in the log.
+fn note_permit(ctx: &Pipeline, opened: &VerifiedIntent, rule: &str) {
+    let permit = Decision::of(opened, Ok(rule));
+    if ctx.logged_decisions.is_new(opened, &permit) {
+        ctx.logged_decisions.record(opened, permit);
+    }
+}
+
+/// Logs the permit again, with the current usage of `limits`, if the last logged decision was a denial by a velocity
+/// limit.
+///
+/// # Errors
+/// `STORAGE`.
+pub async fn log_budget_available(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    from: &Origin,
+    rule: &str,
+    summary: impl FnOnce() -> String,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
+) -> Result<(), Refusal> {
+    if !ctx.logged_decisions.last_hit_limit(opened) {
+        return Ok(());
+    }
+    let log_entries = log_entries(ctx, opened, from.clone(), Ok(rule), &summary(), limits());
+    commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await?;
+    ctx.logged_decisions.record(opened, Decision::of(opened, Ok(rule)));
+    Ok(())
+}
+
+/// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
+/// denial, or the error that prevented logging it.
+pub async fn log_refusal(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
+    log_refusal_with_usage(ctx, opened, from, refusal, Vec::new()).await
+}
+
+/// Like [`log_refusal`], for a request that exceeds a velocity limit. `limits` is the usage to log.
+pub async fn log_refusal_with_usage(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    from: Origin,
+    refusal: Refusal,
+    limits: Vec<BucketSnapshot>,
+) -> Refusal {
+    let refusal = clocks::with_diagnosis(ctx, refusal, &from);
+    let intent = opened.intent();
+    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
+    count_refusal(ctx, &refusal, &from);
+    let refuse = Write::Refuse {
+        tenant: intent.tenant.clone(),
+        request: intent.request_id,
+        reason: refusal.reason.as_str().into(),
+        at: now(),
+    };
+    let decision = Decision::of(opened, Err(&refusal));
+    let log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(ctx, opened, from.clone(), Err(&refusal), &summary(ctx, opened), limits),
+        false => Vec::new(),
+    };
+    let batch = WriteBatch { writes: vec![reserve_id(opened), refuse], log_entries };
+    match commit(ctx, while_bundle_active(batch, opened.bundle())).await {
+        Ok(_) => {
+            ctx.logged_decisions.record(opened, decision);
+            refusal
+        }
+        Err(changed) if changed.reason == Reason::BundleMismatch => changed,
+        Err(conflict) => log_conflict(ctx, opened, from, conflict).await,
+    }
+}
+
+/// Counts a refusal in the metrics. The labels are ids of the active bundle's rules and limits only: a peer's refusal
+/// may name anything.
+fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &Origin) {
+    let bundle = ctx.bundle();
+    let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
+    let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
+    let decided = limit.or_else(rule).unwrap_or_default();
+    let from = if matches!(from, Origin::Client(_)) { "client" } else { "peer" };
+    ctx.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
+}
+
+/// Logs that a request is pending approval, and commits `batch`, which stores it as pending. The caller returns
+/// `missing` to the client.
+///
+/// # Errors
+/// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
+pub async fn log_pending(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    from: Origin,
+    missing: &Refusal,
+    batch: WriteBatch,
+) -> Result<(), Refusal> {
+    let writes = std::iter::once(reserve_id(opened)).chain(batch.writes).collect();
+    let decision = Decision::of(opened, Err(missing));
+    let mut log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(ctx, opened, from.clone(), Err(missing), &summary(ctx, opened), Vec::new()),
+        false => Vec::new(),
+    };
+    log_entries.extend(batch.log_entries);
+    match commit(ctx, WriteBatch { writes, log_entries }).await {
+        Ok(()) => {
+            ctx.logged_decisions.record(opened, decision);
+            Ok(())
+        }
+        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
+    }
+}
+
+/// Ends a request that has expired while it waited for approvals.
+///
+/// # Errors
+/// `STORAGE`.
+pub async fn log_expired(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<(), Refusal> {
+    let (tenant, request, reason) = (row.tenant.clone(), row.request, Reason::Expired.as_str().to_owned());
+    let at = now();
+    let refuse = Write::Refuse { tenant: tenant.clone(), request, reason: reason.clone(), at };
+    let end = Write::Approval(ApprovalWrite::End { tenant, request, at });
+    let ended = EventBody::SessionFailed { request_id: Some(request), reason, culprit: None, missing: Vec::new() };
+    commit(ctx, WriteBatch { writes: vec![end, refuse], log_entries: vec![ctx.log_entry(ended)] }).await.map(|_| ())
+}
+
+/// The summary of a refused request, as far as this node can decode it.
+fn summary(ctx: &Pipeline, opened: &VerifiedIntent) -> String {
+    if let Some(text) = wrap::describe(opened.intent()).or_else(|| tokens::describe(opened.intent())) {
+        return text;
+    }
+    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &ctx.bundle());
+    }
+    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| RetirementRequest::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &ctx.bundle());
+    }
+    if let Some(held) = ctx.hsm_keys.get(&opened.intent().key) {
+        let subject = hsm_sign::subject(opened.clone(), &held.record, held.state());
+        return subject.map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default();
+    }
+    let held = ctx.keys.get(&opened.intent().key);
+    let key = held.as_ref().map(|h| (&*h.record, h.state));
+    admit::subject(opened.clone(), key).map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default()
+}
+
+/// Logs that a request ID could not be reserved, and returns the error.
+pub async fn log_conflict(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
+    let log_entries = log_entries(ctx, opened, from, Err(&conflict), "", Vec::new());
+    match commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await {
+        Ok(_) => conflict,
+        Err(storage) => storage,
+    }
+}
+
+/// Returns the write that reserves a request ID for an intent.
+pub fn reserve_id(opened: &VerifiedIntent) -> Write {
+    let intent = opened.intent();
+    Write::ReserveId(ReserveId {
+        tenant: intent.tenant.clone(),
+        request: intent.request_id,
+        intent_digest: opened.digest(),
+        client: intent.client.clone(),
+        key: intent.key.clone(),
+        action: intent.action,
+        at: now(),
+    })
+}
+
+/// Returns the audit log entry for a received intent.
+pub fn received(ctx: &Pipeline, opened: &VerifiedIntent, from: Origin) -> Vec<u8> {
+    ctx.log_entry(EventBody::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
+}
+
+/// Returns the audit log entries for an intent that was received and permitted.
+pub fn permit_entries(
+    ctx: &Pipeline,
+    opened: &VerifiedIntent,
+    from: Origin,
+    rule: &str,
+    summary: &str,
+) -> Vec<Vec<u8>> {
+    log_entries(ctx, opened, from, Ok(rule), summary, Vec::new())
+}
+
+fn log_entries(
+    ctx: &Pipeline,
+    opened: &VerifiedIntent,
+    from: Origin,
+    outcome: Result<&str, &Refusal>,
+    summary: &str,
+    limits: Vec<BucketSnapshot>,
+) -> Vec<Vec<u8>> {
+    let intent = opened.intent();
+    let decided = EventBody::Decided {
+        tenant: intent.tenant.clone(),
+        request_id: intent.request_id,
+        intent_digest: opened.digest(),
+        verdict: verdict(outcome),
+        bundle: opened.bundle(),
+        summary: summary.chars().take(SUMMARY_MAX_CHARS).collect(),
+        limits,
+    };
+    vec![received(ctx, opened, from), ctx.log_entry(decided)]
+}

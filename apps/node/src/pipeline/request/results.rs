@@ -1,0 +1,98 @@
+//! Verifies and stores the results of requests that other nodes have completed.
+
+use super::{decisions, offload, stored_result, verify_forwarded};
+use crate::clock::now;
+use crate::pipeline::state::Pipeline;
+use crate::pipeline::state::last_signed::SigningRole;
+use crate::state::disk::commit;
+use crate::state::hsm_keys::HsmKeyEntry;
+use std::sync::Arc;
+use tally_audit::event::Origin;
+use tally_domain::ports::store::{AttemptState, WriteBatch};
+use tally_domain::{NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::hsm_sign;
+use tally_signer::member;
+use tally_signer::request::complete;
+
+/// Stores the result of a request that another node has completed, if it is valid.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn store_result(ctx: &Arc<Pipeline>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
+    let opened = verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    offload(ctx, opened.intent(), store(ctx, &opened, peer, request.result)).await
+}
+
+async fn store(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
+    let origin = Origin::Peer(peer.clone());
+    let intent = opened.intent();
+    let _guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
+    if stored_result(ctx, opened)?.is_some() {
+        return Ok(());
+    }
+    if let Some(held) = ctx.hsm_keys.get(&intent.key) {
+        if held.is_domain() {
+            return store_card_result(ctx, opened, &peer, &held, result).await;
+        }
+        return store_hsm_result(ctx, opened, origin, &held, &result).await;
+    }
+    let key = ctx.keys.get(&intent.key).map(|held| (held.record, held.state));
+    let received = WriteBatch {
+        writes: vec![decisions::reserve_id(opened)],
+        log_entries: vec![decisions::received(ctx, opened, origin)],
+    };
+    let batch = member::result_batch(received, opened, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
+    commit(ctx, batch).await?;
+    // A node that took part in a single-call signature receives the result here.
+    let attempts = ctx.store.attempts(&intent.tenant, &intent.request_id)?;
+    let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
+    ctx.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
+    Ok(())
+}
+
+/// Stores a signature made by another node's HSM, if it verifies.
+///
+/// # Errors
+/// A [`Refusal`].
+async fn store_hsm_result(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    origin: Origin,
+    held: &HsmKeyEntry,
+    result: &[u8],
+) -> Result<(), Refusal> {
+    let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
+    let completed = hsm_sign::verify_peer_result(subject, result)?;
+    let entries = vec![decisions::received(ctx, opened, origin)];
+    commit(
+        ctx,
+        WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries },
+    )
+    .await?;
+    ctx.record_signature(&held.record.name, SigningRole::Observer);
+    Ok(())
+}
+
+/// Stores the result that a token domain's home node reports. The request is then no longer pending approval here.
+///
+/// # Errors
+/// `PROTOCOL_VIOLATION` when the peer is not the domain's home node; `STORAGE`.
+async fn store_card_result(
+    ctx: &Arc<Pipeline>,
+    opened: &VerifiedIntent,
+    peer: &NodeName,
+    held: &HsmKeyEntry,
+    result: Vec<u8>,
+) -> Result<(), Refusal> {
+    let intent = opened.intent();
+    if held.record.home != *peer || held.record.tenant != intent.tenant {
+        return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
+    }
+    let done = complete(intent, result, now());
+    let entries = vec![decisions::received(ctx, opened, Origin::Peer(peer.clone()))];
+    commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries })
+        .await
+        .map(|_| ())
+}

@@ -1,0 +1,103 @@
+//! The only path for writing to the store. Every write batch passes through here, so that metrics, caches and
+//! fault injection see all of them.
+
+pub mod failpoint;
+
+use crate::state::Core;
+use crate::state::buckets::BatchReservations;
+use crate::state::replicas::{ForwardToOwner, Replication};
+use crate::telemetry::metrics::names;
+use failpoint::{Failpoint, Moment};
+use std::time::Instant;
+use tally_audit::merkle::leaf_hash;
+use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
+use tally_domain::restored::LastLogEntry;
+use tally_domain::{Reason, Refusal};
+
+/// The reason a write batch was not committed.
+#[derive(Debug)]
+pub enum CommitError {
+    /// The batch contains a vote, a reservation or a release, but this node was restored from an older copy and may
+    /// have lost earlier ones.
+    Recovering,
+    /// This replica is a follower, and the owner did not confirm the batch.
+    NotTaken,
+    /// The store rejected the batch.
+    Store(StoreError),
+}
+
+impl From<CommitError> for Refusal {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Recovering => Reason::Recovering.into(),
+            CommitError::NotTaken => ForwardToOwner.into(),
+            CommitError::Store(error) => {
+                let refusal = Self::from(error.clone());
+                match refusal.reason {
+                    Reason::Storage | Reason::Tampered => tracing::error!(%error, "cannot write to the store"),
+                    Reason::Bug => tracing::error!(%error, "a write batch is inconsistent with the store's state"),
+                    _ => {}
+                }
+                refusal
+            }
+        }
+    }
+}
+
+/// Commits a write batch durably.
+///
+/// # Errors
+/// An error for the caller. The details for the operator are in this node's own log.
+pub async fn commit(ctx: &Core, batch: WriteBatch) -> Result<(), Refusal> {
+    Ok(write(ctx, batch).await?)
+}
+
+/// Like [`commit`], with the precise error, for a caller that can resolve a conflict.
+///
+/// # Errors
+/// [`CommitError`].
+pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError> {
+    if let Replication::Follower { owner, revision } = &ctx.replication {
+        return if owner.commit(&batch, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
+    }
+    let failpoint = Failpoint::of(&batch);
+    failpoint.pause(Moment::Before).await;
+    failpoint.crash_if_set(Moment::Before);
+    failpoint.check_disk_space().map_err(CommitError::Store)?;
+    // Stops sessions that were already open when this node found that it was restored from an older copy.
+    let is_binding =
+        |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
+    if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
+        return Err(CommitError::Recovering);
+    }
+    let bucket_changes = BatchReservations::of(&batch);
+    let last = batch.log_entries.last().map(|entry| leaf_hash(entry));
+    let others = (batch.log_entries.len() as u64).saturating_sub(1);
+    let begin = Instant::now();
+    let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
+        batch.writes.extend(writes);
+        ctx.store.commit(batch)
+    });
+    let committed = queued.await.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
+    if let Some(hash) = last {
+        ctx.last_written.record(LastLogEntry { index: committed.first_entry + others, hash });
+    }
+    ctx.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
+    ctx.buckets.apply(bucket_changes);
+    failpoint.pause(Moment::After).await;
+    failpoint.crash_if_set(Moment::After);
+    Ok(())
+}
+
+/// Commits a write batch, bypassing the node's metrics and caches. Used during startup, for lease renewal, and for
+/// operator changes to a stopped node.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn commit_direct(store: &dyn Store, batch: WriteBatch) -> Result<(), StoreError> {
+    let failpoint = Failpoint::of(&batch);
+    failpoint.crash_if_set(Moment::Before);
+    store.commit(batch).await?;
+    failpoint.crash_if_set(Moment::After);
+    Ok(())
+}

@@ -1,0 +1,200 @@
+//! This node's threshold keys: their records and its shares. A share is decrypted once and cached until it is replaced
+//! or its key is retired.
+
+use crate::net::wire::reply;
+use parking_lot::RwLock;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tally_domain::key::{KeyRecord, KeyState};
+use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
+use tally_domain::ports::store::Store;
+use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, SecretBytes};
+use tally_mpc::{BareShare, KeyShare};
+use tally_signer::shares::check_epoch;
+
+/// A key as this node holds it.
+#[derive(Debug, Clone)]
+pub struct KeyEntry {
+    /// The key's record.
+    pub record: Arc<KeyRecord>,
+    /// The key's state: only an active key signs.
+    pub state: KeyState,
+}
+
+type DecryptedShare = (Epoch, Arc<KeyShare>);
+
+/// All keys of this node.
+#[derive(Default)]
+pub struct Keys {
+    entries: RwLock<HashMap<KeyName, KeyEntry>>,
+    /// `None` for a share that must not be kept any more.
+    shares: RwLock<HashMap<KeyName, Option<DecryptedShare>>>,
+}
+
+impl Keys {
+    /// Reads all keys from the store.
+    ///
+    /// # Errors
+    /// When a stored record cannot be read.
+    pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
+        let keys = Self::default();
+        for row in store.keys()? {
+            let record = KeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+            keys.put(record, row.state);
+        }
+        Ok(keys)
+    }
+
+    /// Notes a key or its new state, after it is durable.
+    pub fn put(&self, record: KeyRecord, state: KeyState) {
+        let entry = KeyEntry { record: Arc::new(record), state };
+        self.entries.write().insert(entry.record.name.clone(), entry);
+    }
+
+    /// Notes the record of a key that this node has not stored, unless it has learnt of the key meanwhile.
+    pub fn put_if_absent(&self, record: KeyRecord) -> KeyEntry {
+        let mut all = self.entries.write();
+        all.entry(record.name.clone()).or_insert(KeyEntry { record: Arc::new(record), state: KeyState::Active }).clone()
+    }
+
+    /// Records a key's new epoch, after it is durable, and drops the old epoch's decrypted share.
+    pub fn switch(&self, record: &KeyRecord) {
+        self.put(record.clone(), KeyState::Active);
+        let mut shares = self.shares.write();
+        shares.retain(|name, share| *name != record.name || share.is_none());
+    }
+
+    /// One key.
+    pub fn get(&self, name: &KeyName) -> Option<KeyEntry> {
+        self.entries.read().get(name).cloned()
+    }
+
+    /// All keys by name.
+    pub fn all(&self) -> Vec<KeyEntry> {
+        let mut all: Vec<KeyEntry> = self.entries.read().values().cloned().collect();
+        all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
+        all
+    }
+
+    /// Returns this node's share of a key from the cache, or decrypts it with the HSM and checks it against the record
+    /// (S-4.1).
+    ///
+    /// # Errors
+    /// `HSM`, or `TAMPERED` when the encrypted share or the record has been altered.
+    pub async fn share(
+        &self,
+        record: &KeyRecord,
+        me: &NodeName,
+        store: &dyn Store,
+        hsm: &dyn Hsm,
+    ) -> Result<Arc<KeyShare>, Refusal> {
+        match self.shares.read().get(&record.name) {
+            Some(None) => return Err(Reason::KeyRetired.into()),
+            Some(Some((epoch, share))) if *epoch == record.epoch => return Ok(share.clone()),
+            Some(Some(_)) | None => {}
+        }
+        let share = Arc::new(self.unseal(record, me, store, hsm).await?);
+        let mut shares = self.shares.write();
+        // Do not cache a share that was replaced or retired while the HSM decrypted it.
+        check_epoch(&self.get(&record.name).ok_or(Reason::KeyNotFound)?.record, record.epoch)?;
+        if matches!(shares.get(&record.name), Some(None)) {
+            return Err(Reason::KeyRetired.into());
+        }
+        shares.insert(record.name.clone(), Some((record.epoch, share.clone())));
+        Ok(share)
+    }
+
+    /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
+    /// drops its own copy when the store rejects its next write.
+    pub fn drop_share(&self, name: &KeyName) {
+        self.shares.write().insert(name.clone(), None);
+    }
+
+    /// Like [`Self::share`], but always reads and decrypts the stored share, and does not cache it.
+    ///
+    /// # Errors
+    /// [`ShareError`].
+    pub async fn unseal(
+        &self,
+        record: &KeyRecord,
+        me: &NodeName,
+        store: &dyn Store,
+        hsm: &dyn Hsm,
+    ) -> Result<KeyShare, ShareError> {
+        let party = record.party(me).ok_or(ShareError::Missing)?;
+        let bytes = decrypt_share(record, me, store, hsm).await?;
+        match KeyShare::from_bytes(&bytes) {
+            Ok(share) if share.matches(record, party) => Ok(share),
+            Err(_) if BareShare::from_bytes(record, party, &bytes).is_ok() => Err(ShareError::FromBackup),
+            Ok(_) | Err(_) => Err(ShareError::Damaged),
+        }
+    }
+
+    /// Like [`Self::unseal`], but also accepts a share restored from a backup. That suffices to make a backup or to
+    /// deal new shares.
+    ///
+    /// # Errors
+    /// [`ShareError`].
+    pub async fn unseal_bare(
+        &self,
+        record: &KeyRecord,
+        me: &NodeName,
+        store: &dyn Store,
+        hsm: &dyn Hsm,
+    ) -> Result<BareShare, ShareError> {
+        let party = record.party(me).ok_or(ShareError::Missing)?;
+        BareShare::from_bytes(record, party, &decrypt_share(record, me, store, hsm).await?)
+            .map_err(|_| ShareError::Damaged)
+    }
+}
+
+/// Decrypts the share of an active or prepared record with the HSM.
+async fn decrypt_share(
+    record: &KeyRecord,
+    me: &NodeName,
+    store: &dyn Store,
+    hsm: &dyn Hsm,
+) -> Result<SecretBytes, ShareError> {
+    let sealed = sealed_share(record, store).map_err(ShareError::Store)?;
+    if sealed.is_empty() {
+        return Err(ShareError::Missing);
+    }
+    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    hsm.unseal(id, record.share_aad(me).0.to_vec(), sealed).await.map_err(ShareError::Hsm)
+}
+
+fn sealed_share(record: &KeyRecord, store: &dyn Store) -> Result<Vec<u8>, Refusal> {
+    let key = store.key(&record.name)?.ok_or(Reason::KeyNotFound)?;
+    if key.record == record.to_bytes() {
+        return Ok(key.sealed_share);
+    }
+    let epoch = store.key_epochs(&record.name)?.into_iter().find(|row| row.record == *record);
+    Ok(epoch.and_then(|row| row.pending_share().map(<[u8]>::to_vec)).ok_or(Reason::KeyChanging)?)
+}
+
+/// The reason why a share is unusable.
+#[derive(Debug)]
+pub enum ShareError {
+    /// The store cannot read the share, or has the key with another record.
+    Store(Refusal),
+    /// The HSM fails to decrypt the share.
+    Hsm(HsmError),
+    /// The share does not match the key's record.
+    Damaged,
+    /// This node knows the key and holds no share of it.
+    Missing,
+    /// The share comes from a backup, and cannot sign.
+    FromBackup,
+}
+
+impl From<ShareError> for Refusal {
+    fn from(share_error: ShareError) -> Self {
+        match share_error {
+            ShareError::Store(refusal) => refusal,
+            ShareError::Hsm(error) => reply::from_hsm_error(&error),
+            ShareError::Damaged => Reason::Tampered.into(),
+            ShareError::Missing => Reason::NoShare.into(),
+            ShareError::FromBackup => Reason::HollowShare.into(),
+        }
+    }
+}
