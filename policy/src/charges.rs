@@ -313,12 +313,7 @@ fn charge_amount(limit: &Limit, activity: &Activity<'_>) -> Result<u128, OverLim
 
 /// Converts an amount to a limit's units, which have at least as many decimals. Returns `None` on overflow.
 fn in_units(amount: Amount, decimals: u8, counted: u8) -> Option<u128> {
-    let (high, low) = amount.0.split_last_chunk::<16>()?;
-    let units = high.iter().all(|b| *b == 0).then(|| u128::from_be_bytes(*low))?;
-    if units == 0 {
-        return Some(0);
-    }
-    10u128.checked_pow(u32::from(counted.checked_sub(decimals)?))?.checked_mul(units)
+    amount.rescale(decimals, counted).filter(|units| *units == 0 || counted >= decimals)
 }
 
 /// Returns the names of the limit buckets that a request counts against.

@@ -2,7 +2,7 @@
 //! not.
 
 use crate::bundle::Bundle;
-use crate::summary::{format_amount, sanitize};
+use crate::summary::sanitize;
 use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
 
 /// One payment.
@@ -31,7 +31,7 @@ pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
         let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
         Payout {
             asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
-            amount: resolved.as_ref().map(|resolved| format_amount(&resolved.amount, resolved.asset.decimals)),
+            amount: resolved.as_ref().map(|resolved| resolved.amount.format(resolved.asset.decimals)),
             contract: asset.contract().map(str::to_owned),
             item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
             units: resolved.map_or(amount, |resolved| resolved.amount),

@@ -182,7 +182,7 @@ fn amount_of(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -> 
             _ => format!("{amount} smallest units of {name}"),
         };
     };
-    let (amount, symbol) = (format_amount(&resolved.amount, resolved.asset.decimals), &resolved.asset.symbol);
+    let (amount, symbol) = (resolved.amount.format(resolved.asset.decimals), &resolved.asset.symbol);
     match (asset, resolved.item.as_str()) {
         (AssetRef::Native, _) => format!("{amount} {symbol}"),
         (_, "") => format!("{amount} {symbol} ({name})"),
@@ -230,17 +230,6 @@ fn payment_file(bundle: &Bundle, p: &PaymentFacts) -> String {
     text
 }
 
-/// The amount in whole units, with as many places as it needs.
-pub(crate) fn format_amount(amount: &Amount, decimals: u8) -> String {
-    let places = usize::from(decimals);
-    let digits = format!("{:0>width$}", amount.to_string(), width = places + 1);
-    let (whole, part) = digits.split_at_checked(digits.len() - places).unwrap_or((&digits, ""));
-    match part.trim_end_matches('0') {
-        "" => whole.to_owned(),
-        part => format!("{whole}.{part}"),
-    }
-}
-
 /// Sanitizes untrusted text. Replaces characters that could break a line, hide part of it, change its direction or fake
 /// another line of the summary.
 pub(crate) fn sanitize(text: &str) -> String {
@@ -254,20 +243,6 @@ pub(crate) fn sanitize(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn amounts_are_exact() {
-        for (n, decimals, text) in [
-            (0, 6, "0"),
-            (1, 6, "0.000001"),
-            (1_500_000, 6, "1.5"),
-            (1_000_000, 6, "1"),
-            (7, 0, "7"),
-            (u128::MAX, 18, "340282366920938463463.374607431768211455"),
-        ] {
-            assert_eq!(format_amount(&Amount::from(n), decimals), text);
-        }
-    }
 
     #[test]
     fn untrusted_text_cannot_alter_the_display_of_surrounding_text() {

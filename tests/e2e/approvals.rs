@@ -24,7 +24,7 @@ async fn request_with_two_approvals_is_signed_in_the_background_and_fetched_late
     let client = cluster.at(0);
     let board = create_board(&client).await;
     let params = board_message("the minutes");
-    let intent = client.seal(params).unwrap();
+    let intent = client.sign_intent(params).unwrap();
     let id = intent.request_id();
     let refusal = client.sign(&intent).await.unwrap_err();
     let refused = refusal.refused().unwrap();
@@ -170,8 +170,11 @@ async fn large_transfer_and_hsm_key_request_both_wait_for_approval() {
         threshold: Threshold::new(2, 3).unwrap(),
         purpose: Purpose::Transaction,
     };
-    let cold =
-        client.create_key(&client.seal(RequestParams::create_key(key("cold"), spec)).unwrap()).await.unwrap().key;
+    let cold = client
+        .create_key(&client.sign_intent(RequestParams::create_key(key("cold"), spec)).unwrap())
+        .await
+        .unwrap()
+        .key;
     let transfer = RequestParams::sign_evm(key("cold"), "eip155:1", usdc(1, 7, 250_000_000_000)).valid_for(3_600_000);
     let intent = submit_pending(&cluster.at(2), transfer).await;
     let id = intent.request_id();
@@ -250,7 +253,7 @@ async fn s_3_3_a_node_killed_around_a_durable_step_of_an_approval_loses_nothing(
     for (n, (place, victim)) in (1u8..).zip(places.iter().flat_map(|place| [(*place, 0), (*place, 1)])) {
         let text = format!("{place} {victim}");
         let id = RequestId([n; 16]);
-        let intent = client.seal(board_message(&text).request_id(id)).unwrap();
+        let intent = client.sign_intent(board_message(&text).request_id(id)).unwrap();
         cluster.kill(victim);
         cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
         cluster.wait_serving(victim).await;

@@ -11,11 +11,11 @@ async fn request_id_has_one_result_on_all_nodes_and_rejects_other_content() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let id = RequestId([7; 16]);
-    let intent = client.seal(message_params("once").request_id(id)).unwrap();
+    let intent = client.sign_intent(message_params("once").request_id(id)).unwrap();
     let first = cluster.at(0).sign(&intent).await.unwrap();
     for i in 0..3 {
         assert_eq!(cluster.at(i).sign(&intent).await.unwrap(), first, "node {i}");
-        let other = client.seal(message_params("twice").request_id(id)).unwrap();
+        let other = client.sign_intent(message_params("twice").request_id(id)).unwrap();
         assert_eq!(reason(cluster.at(i).sign(&other).await), Reason::RequestIdConflict, "node {i}");
     }
     let stored = client.request(id).await.unwrap();
@@ -28,7 +28,7 @@ async fn three_concurrent_leaders_produce_one_signature_per_request() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     for round in 1..=4u8 {
-        let intent = client.seal(message_params("race").request_id(RequestId([round; 16]))).unwrap();
+        let intent = client.sign_intent(message_params("race").request_id(RequestId([round; 16]))).unwrap();
         let racers = (0..6).map(|i| {
             let (client, intent) = (cluster.client("payouts-1").rotated(i), intent.clone());
             tokio::spawn(async move { client.sign(&intent).await.unwrap() })
@@ -44,20 +44,20 @@ async fn key_creation_is_idempotent_and_another_request_cannot_reuse_the_name() 
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let intent = client.seal(RequestParams::create_key(key("fast"), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key("fast"), spec)).unwrap();
     let first = client.create_key(&intent).await.unwrap();
     for i in 0..3 {
         let again = cluster.at(i).create_key(&intent).await.unwrap();
         assert_eq!((&again.key.public_key, &again.rule), (&first.key.public_key, &first.rule));
     }
-    let again = client.seal(RequestParams::create_key(key("fast"), spec)).unwrap();
+    let again = client.sign_intent(RequestParams::create_key(key("fast"), spec)).unwrap();
     assert_eq!(reason(client.create_key(&again).await), Reason::KeyExists);
 
     let wrong = KeySpec { threshold: Threshold::new(2, 2).unwrap(), ..spec };
-    let refused = client.create_key(&client.seal(RequestParams::create_key(key("two"), wrong)).unwrap()).await;
+    let refused = client.create_key(&client.sign_intent(RequestParams::create_key(key("two"), wrong)).unwrap()).await;
     assert_eq!(reason(refused), Reason::ParameterRange);
     let wrong = KeySpec { purpose: Purpose::Transaction, ..spec };
-    let refused = client.create_key(&client.seal(RequestParams::create_key(key("three"), wrong)).unwrap()).await;
+    let refused = client.create_key(&client.sign_intent(RequestParams::create_key(key("three"), wrong)).unwrap()).await;
     assert_eq!(reason(refused), Reason::KeyScheme);
 }
 
@@ -68,11 +68,11 @@ async fn a_node_that_missed_a_result_refuses_other_content_and_then_gives_the_re
     create_fast(&client).await;
     cluster.kill(2);
     let id = RequestId([8; 16]);
-    let intent = client.seal(message_params("the one").request_id(id)).unwrap();
+    let intent = client.sign_intent(message_params("the one").request_id(id)).unwrap();
     let first = cluster.at(0).sign(&intent).await.unwrap();
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
-    let other = client.seal(message_params("another").request_id(id)).unwrap();
+    let other = client.sign_intent(message_params("another").request_id(id)).unwrap();
     assert_eq!(reason(cluster.at(2).sign(&other).await), Reason::RequestIdConflict);
     assert_eq!(cluster.at(2).sign(&intent).await.unwrap(), first);
     assert_eq!(reason(cluster.at(2).sign(&other).await), Reason::RequestIdConflict);

@@ -72,7 +72,7 @@ async fn key_backups_can_be_decrypted_and_used_for_export() {
 async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {
     let spec = KeySpec { scheme: Scheme::Taproot, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let client = cluster.at(2);
-    let intent = client.seal(RequestParams::create_key(key("tap"), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key("tap"), spec)).unwrap();
     std::fs::rename(cluster.file("medium-3"), cluster.file("unplugged")).unwrap();
     wait_for_missing_backups(cluster, "hot", &["node-3"]).await;
     assert_eq!(reason(client.create_key(&intent).await), Reason::BackupFailed);

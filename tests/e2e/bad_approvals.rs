@@ -212,7 +212,7 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     assert_eq!(reason(sign(&client, long().valid_for(HOUR)).await), Reason::ValidityTooLong);
     assert_eq!(client.request(id).await.unwrap().state, RequestState::Refused("VALIDITY_TOO_LONG".into()));
     // The request ID can be reused with a shorter validity, and is then bound to that intent.
-    let short = client.seal(long()).unwrap();
+    let short = client.sign_intent(long()).unwrap();
     client.sign(&short).await.unwrap();
     assert_eq!(client.request(id).await.unwrap().intent_digest, content_digest(short.envelope()));
     assert_eq!(reason(sign(&client, long().valid_for(HOUR)).await), Reason::RequestIdConflict);
@@ -226,7 +226,7 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     assert_eq!(reason(reader.sign(&denied).await), Reason::PolicyDenied);
     assert_eq!(reason(client.summary(denied.request_id()).await), Reason::NotWaiting);
     // A request that is permitted outright is never pending.
-    let intent = client.seal(message_params("short")).unwrap();
+    let intent = client.sign_intent(message_params("short")).unwrap();
     client.sign(&intent).await.unwrap();
     assert_eq!(reason(client.summary(intent.request_id()).await), Reason::NotWaiting);
     let unknown = ApprovalServiceClient::new(raw::as_client(&cluster, 0).await)

@@ -17,10 +17,10 @@ async fn invalid_freeze_and_unfreeze_requests_are_refused_with_a_reason() {
     create_fast(&client).await;
     assert_eq!(reason(freeze(&client, &key_scope("nobody")).await), Reason::KeyNotFound);
     // Intents for a different action, sent to both calls.
-    let reported = client.seal(message_params("no freeze")).unwrap();
+    let reported = client.sign_intent(message_params("no freeze")).unwrap();
     assert_eq!(reason(client.freeze(&reported).await), Reason::Malformed);
     assert_eq!(reason(client.unfreeze(&reported).await), Reason::Malformed);
-    let freezing = client.seal(RequestParams::freeze(&Scope::All).unwrap()).unwrap();
+    let freezing = client.sign_intent(RequestParams::freeze(&Scope::All).unwrap()).unwrap();
     assert_eq!(reason(client.unfreeze(&freezing).await), Reason::Malformed);
     assert_eq!(reason(client.sign(&freezing).await), Reason::Malformed);
     let mut intent = freezing.intent().clone();

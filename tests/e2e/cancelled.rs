@@ -186,7 +186,7 @@ async fn request_can_be_cancelled_before_it_arrives() {
     // The node records the request but has no co-signer. The client then cancels it.
     cluster.kill(1);
     cluster.kill(2);
-    let intent = client.seal(message_params("not begun")).unwrap();
+    let intent = client.sign_intent(message_params("not begun")).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::Signers);
     for i in [1, 2] {
         cluster.launch(i, &[]);

@@ -83,7 +83,7 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
     create_domain(&client, &single).await.unwrap();
     let (id, card) = bind_card(&client, CANARY, Some("customer-7"));
     let params = RequestParams::tokens(key("single"), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    let intent = client.seal(params).unwrap();
+    let intent = client.sign_intent(params).unwrap();
     let given = client.tokenize(&intent, &card).await.unwrap();
     for i in 0..3 {
         assert_eq!(client.rotated(i).tokenize(&intent, &card).await.unwrap(), given);
@@ -91,14 +91,14 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
     assert!(tokenize(&client, "single", CANARY).await.unwrap().token != given.token, "a random domain");
     // The request ID is permanently bound to this intent.
     let other = RequestParams::tokens(key("single"), "x", Call::Tokenize { card: card.commitment() }).request_id(id);
-    assert_eq!(reason(client.tokenize(&client.seal(other).unwrap(), &card).await), Reason::RequestIdConflict);
+    assert_eq!(reason(client.tokenize(&client.sign_intent(other).unwrap(), &card).await), Reason::RequestIdConflict);
 
-    let intent = client.seal(reveal_params("single", &given.token, Form::Full, "refund")).unwrap();
+    let intent = client.sign_intent(reveal_params("single", &given.token, Form::Full, "refund")).unwrap();
     for _ in 0..3 {
         assert_eq!(text(&client.reveal(&intent).await.unwrap()), CANARY);
     }
     assert_eq!(show(&client, "single", &given.token).await.unwrap().uses_left, Some(1));
-    let last = client.seal(reveal_params("single", &given.token, Form::Masked, "refund")).unwrap();
+    let last = client.sign_intent(reveal_params("single", &given.token, Form::Masked, "refund")).unwrap();
     client.reveal(&last).await.unwrap();
     assert_eq!(reason(reveal(&client, "single", &given.token).await), Reason::TokenUsedUp);
     // Only a retry of a successful intent can reveal the card again.
@@ -117,7 +117,7 @@ async fn stream_that_exhausts_a_card_token_logs_the_refused_rows() {
     create_domain(&client, &DomainSpec { reuse: Reuse::Random, ..spec("single", once) }).await.unwrap();
     let token = tokenize(&client, "single", CANARY).await.unwrap().token;
     let call = Call::RevealMany { rows_max: 10, form: Form::Full };
-    let intent = client.seal(RequestParams::tokens(key("single"), "refund", call)).unwrap();
+    let intent = client.sign_intent(RequestParams::tokens(key("single"), "refund", call)).unwrap();
     let mut stream = client.reveal_many(&intent).await.unwrap();
     // The first row consumes the card token's only use, so the last row fails.
     stream.send(vec![token.clone(), CardToken::parse("tok_unknown").unwrap(), token]).await.unwrap();
@@ -147,7 +147,7 @@ async fn streams_tokenize_and_reveal_many_cards_and_identify_a_bad_row() {
         assert_eq!(tokens.iter().collect::<std::collections::BTreeSet<_>>().len(), 600);
         // Resend cards in another order, with one duplicate and three invalid rows in the message.
         let call = Call::TokenizeMany { rows_max: 10, import: None };
-        let intent = client.seal(RequestParams::tokens(key(name), "", call)).unwrap();
+        let intent = client.sign_intent(RequestParams::tokens(key(name), "", call)).unwrap();
         let mut stream = client.tokenize_many(&intent).await.unwrap();
         let mixed = [&cards[5], &cards[3], "4111111111111112", &nth_card(9_999), &nth_card(9_999), "no card", ""];
         stream.send(mixed.iter().map(|card| row(card)).collect()).await.unwrap();
@@ -168,8 +168,10 @@ async fn streams_tokenize_and_reveal_many_cards_and_identify_a_bad_row() {
         assert_eq!(reason(client.tokenize_many(&intent).await.map(drop)), Reason::RequestIdConflict);
 
         let call = Call::RevealMany { rows_max: 1_000, form: Form::Full };
-        let mut stream =
-            client.reveal_many(&client.seal(RequestParams::tokens(key(name), "refund", call)).unwrap()).await.unwrap();
+        let mut stream = client
+            .reveal_many(&client.sign_intent(RequestParams::tokens(key(name), "refund", call)).unwrap())
+            .await
+            .unwrap();
         delete(&client, name, &tokens[1]).await.unwrap();
         let mut displayed = Vec::new();
         for chunk in tokens.chunks(150) {
@@ -192,7 +194,7 @@ async fn streams_tokenize_and_reveal_many_cards_and_identify_a_bad_row() {
         // More than a rule allows in one stream.
         let call = Call::RevealMany { rows_max: 1_001, form: Form::Full };
         let too_many =
-            client.reveal_many(&client.seal(RequestParams::tokens(key(name), "refund", call)).unwrap()).await;
+            client.reveal_many(&client.sign_intent(RequestParams::tokens(key(name), "refund", call)).unwrap()).await;
         assert_eq!(reason(too_many.map(drop)), Reason::PolicyDenied);
     }
     verify_audit_logs(&cluster).await;

@@ -61,7 +61,7 @@ async fn check_pan_in_text_fields(cluster: &Cluster, client: &tally_client::Clie
         let call = Call::Show { token: CardToken::parse(token).unwrap() };
         let content = tally_tokenization::TokenCall { purpose: purpose.into(), call }.to_bytes();
         let params = RequestParams::tokens(key("visa"), "", Call::Show { token: CardToken::parse("tok_a").unwrap() });
-        tally_domain::Intent { content, ..client.seal(params).unwrap().intent().clone() }
+        tally_domain::Intent { content, ..client.sign_intent(params).unwrap().intent().clone() }
     };
     let plain = || show("tok_a", "");
     let mut service = TokenServiceClient::new(raw::as_client(cluster, 0).await);
@@ -79,10 +79,11 @@ async fn check_pan_in_text_fields(cluster: &Cluster, client: &tally_client::Clie
         let request = v1::GetTokenRequest { intent: Some(forged) };
         assert_eq!(raw::reason_and_code(service.get_token(request).await.map(drop)).1, Reason::IntentSignature);
     }
-    let (id, salt) = (client.draw_request_id().unwrap(), [7; 32]);
+    let (id, salt) = (client.new_request_id().unwrap(), [7; 32]);
     let subject = tally_domain::Subject::parse(PAN_IN_TEXT).unwrap();
     let card = tally_tokenization::call::commitment(&salt, CANARY.as_bytes(), Some(&subject));
-    let intent = client.seal(RequestParams::tokens(key("visa"), "", Call::Tokenize { card }).request_id(id)).unwrap();
+    let intent =
+        client.sign_intent(RequestParams::tokens(key("visa"), "", Call::Tokenize { card }).request_id(id)).unwrap();
     let request = v1::TokenizeRequest {
         intent: Some(raw::signed(cluster, intent.intent())),
         salt: salt.to_vec(),
@@ -239,7 +240,7 @@ async fn swapped_restored_or_edited_rows_are_reported_as_data_loss() {
         let card = nth_card(3);
         assert_eq!((displayed.get(..8), displayed.get(12..)), (card.get(..8), card.get(12..)));
         let call = Call::RevealMany { rows_max: 10, form: Form::Full };
-        let intent = client.seal(RequestParams::tokens(key(name), "refund", call)).unwrap();
+        let intent = client.sign_intent(RequestParams::tokens(key(name), "refund", call)).unwrap();
         let mut stream = client.reveal_many(&intent).await.unwrap();
         stream.send(tokens.clone()).await.unwrap();
         let responded = stream.next().await.unwrap().unwrap();
@@ -288,7 +289,7 @@ async fn detached_payload_must_match_the_intent_and_interrupted_stream_keeps_ans
     create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let (id, card) = bind_card(&client, CANARY, None);
     let params = RequestParams::tokens(key("cards"), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    let signed = raw::signed(&cluster, client.seal(params).unwrap().intent());
+    let signed = raw::signed(&cluster, client.sign_intent(params).unwrap().intent());
     let mut service = TokenServiceClient::new(raw::as_client(&cluster, 0).await);
     for (salt, number) in [(vec![0; 32], CANARY), (vec![], CANARY), (vec![7; 32], "4111111111111111")] {
         let request = v1::TokenizeRequest {
@@ -306,7 +307,7 @@ async fn detached_payload_must_match_the_intent_and_interrupted_stream_keeps_ans
     assert_eq!(raw::reason_and_code(service.get_token(other).await.map(drop)).1, Reason::Malformed);
 
     let call = Call::TokenizeMany { rows_max: 100_000, import: None };
-    let intent = client.seal(RequestParams::tokens(key("cards"), "", call)).unwrap();
+    let intent = client.sign_intent(RequestParams::tokens(key("cards"), "", call)).unwrap();
     let mut stream = client.tokenize_many(&intent).await.unwrap();
     let mut responded = Vec::new();
     for chunk in 0..3 {

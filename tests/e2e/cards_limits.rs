@@ -51,12 +51,12 @@ fn assert_limit_exceeded<T>(outcome: Result<T, ClientError>) {
 
 fn stream_of(client: &Client, rows_max: u32, purpose: &str) -> SignedIntent {
     let call = Call::RevealMany { rows_max, form: Form::Full };
-    client.seal(RequestParams::tokens(key("cards"), purpose, call).valid_for(60 * 60 * 1_000)).unwrap()
+    client.sign_intent(RequestParams::tokens(key("cards"), purpose, call).valid_for(60 * 60 * 1_000)).unwrap()
 }
 
 fn short_stream_of(client: &Client, rows_max: u32) -> SignedIntent {
     let call = Call::RevealMany { rows_max, form: Form::Full };
-    client.seal(RequestParams::tokens(key("cards"), "refund", call)).unwrap()
+    client.sign_intent(RequestParams::tokens(key("cards"), "refund", call)).unwrap()
 }
 
 /// Opens a stream and reveals these card tokens.
@@ -88,7 +88,7 @@ async fn i4_limit_covers_every_reveal_method_and_a_stream_reserves_its_declared_
     let tokens = tokenize_many(&client, "cards", &cards).await;
     let other = tokenize(&client, "others", CANARY).await.unwrap().token;
 
-    let first = client.seal(reveal_params("cards", &tokens[0], Form::Full, "refund")).unwrap();
+    let first = client.sign_intent(reveal_params("cards", &tokens[0], Form::Full, "refund")).unwrap();
     for i in 0..3 {
         // A retry uses no additional budget.
         assert_eq!(text(&client.rotated(i).reveal(&first).await.unwrap()), cards[0]);

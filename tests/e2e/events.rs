@@ -109,7 +109,7 @@ async fn trigger_request_events(cluster: &Cluster, receiver: &Receiver) -> (Requ
     create_hot(&client).await;
     create_fast(&client).await;
     create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
-    let sign = async |params| client.sign(&client.seal(params).unwrap()).await;
+    let sign = async |params| client.sign(&client.sign_intent(params).unwrap()).await;
     let expires = submit_pending(&client, pay("cold", 9, 2_000).valid_for(8_000)).await.request_id();
     sign(pay("hot", 0, 850)).await.unwrap();
     assert_eq!(reason(sign(pay("hot", 1, 200)).await), Reason::VelocityLimit);

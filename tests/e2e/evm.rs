@@ -119,7 +119,7 @@ async fn every_kind_of_evm_content_is_signed_by_its_rule_and_recovered_by_anothe
     assert_eq!((allowed.rule.as_str(), recover_public_key(&allowed)), ("vendors-collect", hot.clone()));
     let called = sign(&client, vault_call(DEPOSIT, 1_000_000_000, VENDOR)).await.unwrap();
     assert_eq!((called.rule.as_str(), recover_public_key(&called)), ("vault-deposits", hot.clone()));
-    let more = client.seal(vault_call(DEPOSIT, 1_500_000_000, VENDOR)).unwrap();
+    let more = client.sign_intent(vault_call(DEPOSIT, 1_500_000_000, VENDOR)).unwrap();
     let evaluation = client.simulate(&more, None).await.unwrap();
     assert_eq!((evaluation.verdict.as_str(), evaluation.near_misses[0].0.as_str()), ("deny", "vault-deposits"));
     let told = format!("vault.deposit of {VAULT} on eip155:1\n  assets = 1500 USDC\n  receiver = {VENDOR}\n");
@@ -207,7 +207,7 @@ async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits
     let collect = |micro: &str| typed_data("cold", "eip155:1", &permit(VENDOR, micro));
     for params in [approval, collect("2000000000")] {
         let params = params.valid_for(3_600_000);
-        let evaluation = client.simulate(&client.seal(params.clone()).unwrap(), None).await.unwrap();
+        let evaluation = client.simulate(&client.sign_intent(params.clone()).unwrap(), None).await.unwrap();
         assert_eq!(
             (evaluation.verdict.as_str(), &evaluation.missing[..]),
             ("needs-approval", &["vendors-collect-large: 1 of treasury".to_owned()][..])

@@ -21,12 +21,12 @@ pub fn key_scope(name: &str) -> Scope {
 }
 
 pub async fn freeze(client: &Client, scope: &Scope) -> Result<Frozen, ClientError> {
-    client.freeze(&client.seal(RequestParams::freeze(scope).unwrap()).unwrap()).await
+    client.freeze(&client.sign_intent(RequestParams::freeze(scope).unwrap()).unwrap()).await
 }
 
 pub fn unfreeze_intent(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> SignedIntent {
     let names: BTreeSet<_> = freezes.iter().map(|f| f.freeze.name.clone()).collect();
-    client.seal(RequestParams::unfreeze(scope, names).unwrap()).unwrap()
+    client.sign_intent(RequestParams::unfreeze(scope, names).unwrap()).unwrap()
 }
 
 pub async fn unfreeze(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> Result<Unfrozen, ClientError> {
@@ -76,11 +76,11 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
     let client = cluster.at(0);
     let fast = create_fast(&client).await;
     create_jwt(&client).await;
-    let before = client.seal(message_params("before")).unwrap();
+    let before = client.sign_intent(message_params("before")).unwrap();
     let signed = client.sign(&before).await.unwrap();
 
     let scope = key_scope("fast");
-    let intent = client.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
+    let intent = client.sign_intent(RequestParams::freeze(&scope).unwrap()).unwrap();
     let frozen = cluster.at(1).freeze(&intent).await.unwrap();
     assert_eq!((frozen.freeze.name.by.as_str(), frozen.rule.as_deref()), ("node-2", Some("stop")));
     assert_eq!(frozen.told.waiting, []);
@@ -176,7 +176,7 @@ async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_p
     }
     assert_eq!(reason(sign(&client, jwt_params("frozen")).await), Reason::Frozen);
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let create = client.seal(RequestParams::create_key(key("new"), spec)).unwrap();
+    let create = client.sign_intent(RequestParams::create_key(key("new"), spec)).unwrap();
     assert_eq!(reason(client.create_key(&create).await), Reason::Frozen);
     let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
     assert_eq!(reason(create_hsm(&client, "new", &hsm_key).await), Reason::Frozen);
@@ -186,7 +186,7 @@ async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_p
     assert_eq!(reason(unfreeze(&client, &key_scope("fast"), &[&frozen]).await), Reason::FreezeNotFound);
     let unheard = FreezeName { by: frozen.freeze.name.by.clone(), id: FreezeId([9; 16]) };
     let params = RequestParams::unfreeze(&Scope::All, BTreeSet::from([unheard, frozen.freeze.name.clone()])).unwrap();
-    assert_eq!(reason(client.unfreeze(&client.seal(params).unwrap()).await), Reason::FreezeNotFound);
+    assert_eq!(reason(client.unfreeze(&client.sign_intent(params).unwrap()).await), Reason::FreezeNotFound);
     assert_eq!(reason(sign(&client, message_params("still frozen")).await), Reason::Frozen);
 
     unfreeze(&client, &Scope::All, &[&frozen]).await.unwrap();
@@ -343,7 +343,7 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
         cluster.wait_serving(i).await;
     };
     for place in ["freeze.before", "freeze.after"] {
-        let intent = client.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
+        let intent = client.sign_intent(RequestParams::freeze(&scope).unwrap()).unwrap();
         armed(&mut cluster, 0, place).await;
         cluster.at(0).freeze(&intent).await.unwrap_err();
         restarted(&mut cluster, 0).await;

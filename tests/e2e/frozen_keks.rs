@@ -30,10 +30,10 @@ async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
         create_kek(&client, name, 0).await.unwrap();
     }
     let (first, second) = (KekNumber(1), KekNumber(2));
-    let (params, plain) = wrap_request(&client, "vault", client.draw_request_id().unwrap(), b"secret");
-    let wrapping = client.seal(params).unwrap();
+    let (params, plain) = wrap_request(&client, "vault", client.new_request_id().unwrap(), b"secret");
+    let wrapping = client.sign_intent(params).unwrap();
     let wrapped = client.wrap(&wrapping, &plain).await.unwrap();
-    let showing = client.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
+    let showing = client.sign_intent(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
     let displayed = client.generate_data_key(&showing).await.unwrap();
     change(&client, "vault", KekChange::Rotate).await.unwrap();
     change(&client, "vault", KekChange::Destroy(second, 86_400)).await.unwrap();
@@ -110,7 +110,7 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
     let showing = home.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
     let displayed = home.generate_data_key(&showing).await.unwrap();
 
-    let (params, plain) = wrap_request(&home, "vault", home.draw_request_id().unwrap(), b"secret");
+    let (params, plain) = wrap_request(&home, "vault", home.new_request_id().unwrap(), b"secret");
     let wrapping = home.seal(params).unwrap();
     // Test a new request, whose result would be stored, and a retry, which would only return an earlier result.
     for function in ["C_Encrypt", "C_Decrypt"] {

@@ -85,7 +85,7 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
 
     // Shares: the same request creates the key once all nodes can store theirs.
     let fast = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let intent = client.seal(RequestParams::create_key(key("fast"), fast)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key("fast"), fast)).unwrap();
     for full in [1, 0] {
         disks.fill(&[full], "share").await;
         disks.assert_storage_error(client.create_key(&intent).await).await;
@@ -99,7 +99,7 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
     // Votes: no node can store one, so none is sent.
     disks.fill(&[0, 1, 2], "vote").await;
     let id = RequestId([1; 16]);
-    let intent = client.seal(message_params("votes").request_id(id)).unwrap();
+    let intent = client.sign_intent(message_params("votes").request_id(id)).unwrap();
     disks.assert_storage_error(client.sign(&intent).await).await;
     assert!(matches!(client.request(id).await.unwrap().state, RequestState::Received));
     assert_eq!(at_all(VOTES), [0; 3]);
@@ -121,7 +121,7 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
     // too, or the first node to see the failure would write one.
     disks.fill(&[0, 1, 2], "release promise").await;
     let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
-    let intent = client.seal(message_params("partials")).unwrap();
+    let intent = client.sign_intent(message_params("partials")).unwrap();
     assert_eq!(disks.assert_storage_error(client.sign(&intent).await).await, None);
     assert_eq!(at_all(PARTIALS), released);
     disks.assert_cause_logged(0, "release");
@@ -135,7 +135,7 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
 
     // The leader has released its partial, and the member can neither release nor promise.
     disks.fill(&[1, 2], "release promise").await;
-    let intent = client.seal(message_params("in doubt")).unwrap();
+    let intent = client.sign_intent(message_params("in doubt")).unwrap();
     let named = disks.assert_storage_error(client.sign(&intent).await).await;
     assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
     disks.free_space();
@@ -160,7 +160,7 @@ async fn a_member_whose_disk_fills_during_a_session_is_not_reported_as_unreachab
     let public_key = create_fast(&client).await;
     // The second node is then the only possible member.
     disks.cluster.stop(2);
-    let intent = client.seal(message_params("no space")).unwrap();
+    let intent = client.sign_intent(message_params("no space")).unwrap();
     let hold = disks.cluster.pause_at(1, "vote.before");
     let fill = async {
         hold.wait_reached().await;

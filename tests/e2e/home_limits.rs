@@ -126,7 +126,7 @@ async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
 
     for n in 0..5 {
         let id = RequestId([n + 1; 16]);
-        let intent = client.seal(jwt_params(&format!("token {n}")).request_id(id)).unwrap();
+        let intent = client.sign_intent(jwt_params(&format!("token {n}")).request_id(id)).unwrap();
         let first = client.rotated(n.into()).sign(&intent).await.unwrap();
         // A retry through any node returns the same bytes and uses no more budget.
         for i in 0..3 {
@@ -144,7 +144,7 @@ async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
         assert_eq!(exhausted_limit(sign(&client.rotated(i), jwt_params("one too many")).await), "jwt-day");
     }
     assert_eq!(certificate_counts(&cluster, 0).await, (5, 5));
-    let full = client.seal(jwt_params("explained")).unwrap();
+    let full = client.sign_intent(jwt_params("explained")).unwrap();
     assert_eq!(exhausted_limit(cluster.at(0).sign(&full).await), "jwt-day");
     let reported = cluster.at(0).explain(full.request_id()).await.unwrap();
     let last = reported.decisions.last().unwrap();
@@ -240,7 +240,7 @@ async fn only_limited_operations_need_voters() {
 /// Kills a node at a failpoint while the home node of `jwt` processes an intent, then retries the intent.
 async fn crash_at(cluster: &mut Cluster, victim: usize, failpoint: &str) {
     let client = cluster.client("payouts-1");
-    let intent = client.seal(jwt_params(failpoint)).unwrap();
+    let intent = client.sign_intent(jwt_params(failpoint)).unwrap();
     cluster.kill(victim);
     cluster.launch(victim, &[("TALLY_FAILPOINT", failpoint)]);
     cluster.wait_serving(victim).await;
@@ -340,7 +340,7 @@ async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation()
         let response = PeerServiceClient::new(raw::as_node(&cluster, from, 2).await).vote(request).await;
         response.map(tonic::Response::into_inner)
     };
-    let sealed = client.seal(jwt_params("asked for")).unwrap();
+    let sealed = client.sign_intent(jwt_params("asked for")).unwrap();
     let (intent, good) = (sealed.intent(), vote_body(&bundle, sealed.intent(), 0));
     assert_eq!(raw::reason_and_code(send_request(1, intent, &good).await).1, Reason::ProtocolViolation, "not the home");
     let of_a_session = VoteBody { session: Digest([1; 32]), ..good.clone() };
@@ -357,13 +357,13 @@ async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation()
         assert_eq!(raw::reason_and_code(send_request(0, intent, &body).await).1, Reason::ProtocolViolation, "{body:?}");
     }
     // For a KEK operation, the home node must include the facts that only it knows.
-    let generated = client.seal(RequestParams::unwrap(key("vault"), ledger(), b"wrapped")).unwrap();
+    let generated = client.sign_intent(RequestParams::unwrap(key("vault"), ledger(), b"wrapped")).unwrap();
     let untold = HomeTask { request_id: generated.request_id(), ..task_of(&good) };
     let untold = untold.body(Attempt(1), good.reservations.clone().unwrap());
     assert_eq!(raw::reason_and_code(send_request(0, generated.intent(), &untold).await).1, Reason::Malformed);
 
     assert!(send_request(0, intent, &good).await.unwrap().vote.is_some());
-    let second = client.seal(jwt_params("in the way")).unwrap();
+    let second = client.sign_intent(jwt_params("in the way")).unwrap();
     let beside = send_request(0, second.intent(), &vote_body(&bundle, second.intent(), 0)).await.unwrap();
     assert!(beside.vote.is_none() && beside.in_the_way.len() == 1);
     assert!(send_request(0, second.intent(), &vote_body(&bundle, second.intent(), 1)).await.unwrap().vote.is_some());

@@ -64,7 +64,7 @@ async fn hsm_keys_of_every_scheme_sign_via_any_node_and_survive_a_restart() {
         // The request first goes to another node, and the client follows the redirect to the home node.
         let public = create_hsm(&client.rotated(home + 1), &name, &spec).await.unwrap();
         assert_eq!(public.scheme(), scheme);
-        let intent = client.seal(message(&name, "first")).unwrap();
+        let intent = client.sign_intent(message(&name, "first")).unwrap();
         let first = client.rotated(home + 2).sign(&intent).await.unwrap();
         verify_signature(&public, b"first", &first.signature);
         assert_eq!((first.home.as_ref(), first.certificate.votes.len()), (Some(&spec.home), 0));
@@ -78,7 +78,7 @@ async fn hsm_keys_of_every_scheme_sign_via_any_node_and_survive_a_restart() {
         let refused = elsewhere.refused().unwrap();
         assert_eq!((refused.reason, refused.metadata["node"].as_str()), (Reason::HomeNode, spec.home.as_str()));
         // The id names this intent for ever.
-        let other = client.seal(message(&name, "second").request_id(intent.request_id())).unwrap();
+        let other = client.sign_intent(message(&name, "second").request_id(intent.request_id())).unwrap();
         assert_eq!(reason(client.sign(&other).await), Reason::RequestIdConflict);
         // Every node shows the key. The home node has the request, and the client finds it there.
         for i in 0..3 {
@@ -176,7 +176,7 @@ async fn key_name_is_unique_across_clients_and_nodes() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = |home| in_hsm_of(home, HsmScheme::EcdsaP256, Purpose::Message);
-    let intent = client.seal(RequestParams::create_hsm_key(key("jwt"), &spec(0))).unwrap();
+    let intent = client.sign_intent(RequestParams::create_hsm_key(key("jwt"), &spec(0))).unwrap();
     let first = client.create_key(&intent).await.unwrap();
     for i in 0..3 {
         let again = client.rotated(i).create_key(&intent).await.unwrap();
@@ -190,7 +190,7 @@ async fn key_name_is_unique_across_clients_and_nodes() {
     assert_eq!(reason(create_hsm(&client, "fast", &spec(1)).await), Reason::KeyExists);
     let threshold =
         KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let taken = client.seal(RequestParams::create_key(key("jwt"), threshold)).unwrap();
+    let taken = client.sign_intent(RequestParams::create_key(key("jwt"), threshold)).unwrap();
     assert_eq!(reason(client.create_key(&taken).await), Reason::KeyExists);
 
     // Three home nodes request the same name concurrently. At most one key becomes active, and all nodes agree which.
@@ -268,7 +268,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_makes_one_key_and_one_signa
     let spec = in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message);
     for place in ["name.before", "name.after", "activate.before", "activate.after"] {
         let name = format!("key-{}", place.replace('.', "-"));
-        let intent = client.seal(RequestParams::create_hsm_key(key(&name), &spec)).unwrap();
+        let intent = client.sign_intent(RequestParams::create_hsm_key(key(&name), &spec)).unwrap();
         cluster.kill(0);
         cluster.launch(0, &[("TALLY_FAILPOINT", place)]);
         cluster.wait_serving(0).await;
@@ -285,7 +285,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_makes_one_key_and_one_signa
     }
     for (n, place) in (1u8..).zip(["complete.before", "complete.after"]) {
         let id = RequestId([n; 16]);
-        let intent = client.seal(message("key-name-after", place).request_id(id)).unwrap();
+        let intent = client.sign_intent(message("key-name-after", place).request_id(id)).unwrap();
         cluster.kill(0);
         cluster.launch(0, &[("TALLY_FAILPOINT", place)]);
         cluster.wait_serving(0).await;
@@ -318,7 +318,7 @@ async fn inconsistent_key_announcements_are_refused() {
         let got = service.get_key(v1::GetKeyRequest { name: "jwt".into() }).await.unwrap().into_inner();
         got.key.unwrap().certificate.remove(0)
     };
-    let intent = client.seal(RequestParams::create_hsm_key(key("jwt-2"), &spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_hsm_key(key("jwt-2"), &spec)).unwrap();
     let envelope = raw::signed(&cluster, intent.intent());
     let announce = async |from: usize, intent: Option<v1::Envelope>, statements: Vec<v1::Statement>| {
         let channel = raw::as_node(&cluster, from, 1).await;

@@ -37,7 +37,7 @@ async fn only_enabled_kek_versions_work_and_destruction_is_permanent() {
     create_kek(&client, "vault", 0).await.unwrap();
     let first = KekNumber(1);
     let to_unwrap = async |client: &Client, blob: &[u8]| bytes(unwrap_with(client, "vault", ledger(), blob).await);
-    let to_wrap = client.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
+    let to_wrap = client.sign_intent(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
     let blob = client.generate_data_key(&to_wrap).await.unwrap().wrapped.blob;
 
     let off = change(&client, "vault", KekChange::Disable(first)).await.unwrap();
@@ -63,7 +63,8 @@ async fn only_enabled_kek_versions_work_and_destruction_is_permanent() {
         assert_eq!(reason(outcome), Reason::ParameterRange);
     }
     // Schedule the destruction in one day, then cancel it.
-    let intent = client.seal(RequestParams::change_kek(key("vault"), KekChange::Destroy(first, 86_400))).unwrap();
+    let intent =
+        client.sign_intent(RequestParams::change_kek(key("vault"), KekChange::Destroy(first, 86_400))).unwrap();
     let pending = client.change_kek(&intent).await.unwrap();
     assert_eq!(pending.version.state, "pending-destruction");
     assert_eq!(reason(to_unwrap(&client, &blob).await), Reason::KekDisabled);
@@ -98,7 +99,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
     let client = cluster.client("payouts-1");
     for failpoint in ["name.before", "name.after", "activate.before", "activate.after"] {
         let name = format!("kek-{}", failpoint.replace('.', "-"));
-        let intent = client.seal(RequestParams::create_kek(key(&name), home(0))).unwrap();
+        let intent = client.sign_intent(RequestParams::create_kek(key(&name), home(0))).unwrap();
         crash_at(&mut cluster, 0, failpoint, async |node| node.create_kek(&intent).await.unwrap_err()).await;
         let created = client.create_kek(&intent).await.unwrap().kek;
         let again = client.create_kek(&intent).await.unwrap().kek;
@@ -114,7 +115,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
     for (n, failpoint) in (1u8..).zip(["wrap.before", "wrap.after"]) {
         let id = RequestId([n; 16]);
         let (params, plain) = wrap_request(&client, name, id, failpoint.as_bytes());
-        let intent = client.seal(params).unwrap();
+        let intent = client.sign_intent(params).unwrap();
         crash_at(&mut cluster, 0, failpoint, async |node| node.wrap(&intent, &plain).await.unwrap_err()).await;
         let stored = cluster.at(0).request(id).await;
         match failpoint {
@@ -126,7 +127,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
         assert_eq!(client.wrap(&intent, &plain).await.unwrap(), wrapped);
         assert_eq!(unwrap_blob(&client, name, &wrapped.blob).await, failpoint.as_bytes());
         // An unwrap interrupted before its response succeeds on retry, and is logged once.
-        let intent = client.seal(RequestParams::unwrap(key(name), ledger(), &wrapped.blob)).unwrap();
+        let intent = client.sign_intent(RequestParams::unwrap(key(name), ledger(), &wrapped.blob)).unwrap();
         crash_at(&mut cluster, 0, failpoint, async |node| {
             node.unwrap(&intent, &wrapped.blob).await.map(drop).unwrap_err();
         })
@@ -137,7 +138,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
         }
     }
     for (number, failpoint) in (2..).zip(["rotate.before", "rotate.after"]) {
-        let intent = client.seal(RequestParams::change_kek(key(name), KekChange::Rotate)).unwrap();
+        let intent = client.sign_intent(RequestParams::change_kek(key(name), KekChange::Rotate)).unwrap();
         crash_at(&mut cluster, 0, failpoint, async |node| node.change_kek(&intent).await.unwrap_err()).await;
         assert_eq!(client.change_kek(&intent).await.unwrap().version.number, KekNumber(number), "{failpoint}");
         assert_eq!(client.kek(&key(name)).await.unwrap().versions.len(), number as usize, "{failpoint}");

@@ -41,11 +41,11 @@ pub fn permit_retirement(cluster: &Cluster) {
 }
 
 pub async fn retire(client: &Client, name: &str) -> Result<RetiredKey, ClientError> {
-    client.retire_key(&client.seal(RequestParams::retire_key(key(name))).unwrap()).await
+    client.retire_key(&client.sign_intent(RequestParams::retire_key(key(name))).unwrap()).await
 }
 
 pub async fn destroy(client: &Client, name: &str) -> Result<RetiredKey, ClientError> {
-    client.destroy_key(&client.seal(RequestParams::destroy_key(key(name))).unwrap()).await
+    client.destroy_key(&client.sign_intent(RequestParams::destroy_key(key(name))).unwrap()).await
 }
 
 fn missing(ended: &RetiredKey, state: RetirementState) -> Vec<&str> {
@@ -223,7 +223,7 @@ async fn approvers_see_the_key_and_decide(cluster: &Cluster) -> RequestId {
     assert_eq!(raw::reason_and_code(unapproved).1, Reason::ApprovalsRequired);
 
     let [rejected, cancelled, approved, waiting] =
-        [(); 4].map(|()| client.seal(RequestParams::destroy_key(key("board")).valid_for(3_600_000)).unwrap());
+        [(); 4].map(|()| client.sign_intent(RequestParams::destroy_key(key("board")).valid_for(3_600_000)).unwrap());
     for intent in [&rejected, &cancelled, &approved, &waiting] {
         assert_eq!(reason(client.destroy_key(intent).await), Reason::ApprovalsRequired);
         submit_approval(&client, intent.request_id(), "alice").await.unwrap();
@@ -256,11 +256,12 @@ async fn approvers_see_the_key_and_decide(cluster: &Cluster) -> RequestId {
 
 async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster, waiting: RequestId) {
     let client = cluster.at(0);
-    let (before, old) = (client.key(&key("fast")).await.unwrap(), client.seal(message_params("before")).unwrap());
+    let (before, old) =
+        (client.key(&key("fast")).await.unwrap(), client.sign_intent(message_params("before")).unwrap());
     let signed = client.sign(&old).await.unwrap();
     cluster.kill(2);
     cluster.kill(WITNESS);
-    let intent = client.seal(RequestParams::retire_key(key("fast"))).unwrap();
+    let intent = client.sign_intent(RequestParams::retire_key(key("fast"))).unwrap();
     assert_eq!(reason(client.retire_key(&intent).await), Reason::Participants);
     sign(&client, message_params("two of four retire nothing")).await.unwrap();
     // If one of the two reachable nodes is malicious, it could form a majority with the two unreachable ones.

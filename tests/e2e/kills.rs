@@ -19,7 +19,7 @@ pub async fn crash_at(
     third: bool,
 ) {
     let client = cluster.client("payouts-1");
-    let intent = client.seal(params.request_id(id)).unwrap();
+    let intent = client.sign_intent(params.request_id(id)).unwrap();
     let early = if third && victim != 0 {
         kill_member_beside_a_spare(cluster, &intent, failpoint, victim).await
     } else {

@@ -60,7 +60,7 @@ async fn a_limit_holds_exactly_whichever_leader_is_asked() {
         assert_eq!(signed.certificate.votes.len(), 2, "a result carries the votes of those who signed");
     }
     for leader in 0..3 {
-        let intent = client.seal(message_params(&format!("too many {leader}"))).unwrap();
+        let intent = client.sign_intent(message_params(&format!("too many {leader}"))).unwrap();
         assert_limit_exceeded(cluster.at(leader).sign(&intent).await, "fast-hour", 3_600);
         check_limit_denial_logged(&cluster.at(leader), &intent).await;
     }
@@ -69,7 +69,7 @@ async fn a_limit_holds_exactly_whichever_leader_is_asked() {
         sign(&cluster.at(leader), pay(nonce, whole)).await.unwrap();
     }
     assert_limit_exceeded(sign(&cluster.at(2), pay(2, 2)).await, "hot-usdc-day", 86_400);
-    let last = client.seal(pay(3, 1)).unwrap();
+    let last = client.sign_intent(pay(3, 1)).unwrap();
     let simulated = cluster.at(2).simulate(&last, None).await.unwrap();
     let charge = &simulated.charges[0];
     assert_eq!((simulated.verdict.as_str(), charge.decimals, charge.amount), ("permit", Some(6), 1_000_000));
@@ -123,7 +123,7 @@ async fn witness_redirects_the_sdk_to_a_signer() {
         assert_eq!(at(witness).node().await.unwrap().role.as_str(), "witness");
         sign(&client.rotated(witness), message_params(&format!("past witness {witness}"))).await.unwrap();
     }
-    let intent = client.seal(message_params("as it goes over the wire")).unwrap();
+    let intent = client.sign_intent(message_params("as it goes over the wire")).unwrap();
     let outcome = raw::sign(raw::as_client(&cluster, WITNESSES[1]).await, raw::signed(&cluster, intent.intent())).await;
     assert_eq!(reason_and_code(outcome), (Code::Unavailable, Reason::NotASigner));
     assert_eq!(at(WITNESSES[0]).node().await.unwrap().quorum.votes, 4);
@@ -137,7 +137,7 @@ async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_re
     cluster.kill(WITNESSES[0]);
     sign(&client, message_params("four of five")).await.unwrap();
     cluster.kill(WITNESSES[1]);
-    let third = client.seal(message_params("three of five")).unwrap();
+    let third = client.sign_intent(message_params("three of five")).unwrap();
     let (reason, facts) = error_details(cluster.at(0).sign(&third).await);
     assert_eq!(reason, Reason::Voters, "{facts:?}");
     // Each node logs its decision once, however often the request is retried.
@@ -152,7 +152,7 @@ async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_re
         assert!(node != 0 || verdicts.len() == 1);
     }
     // The request's votes are stored, so its next leader needs no other budget ranges.
-    let second = client.seal(message_params("meanwhile")).unwrap();
+    let second = client.sign_intent(message_params("meanwhile")).unwrap();
     assert_eq!(error_details(cluster.at(1).sign(&second).await).0, Reason::Voters);
     // With one signer down and both witnesses back, there are four voters again.
     for witness in WITNESSES {
@@ -162,7 +162,7 @@ async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_re
     cluster.kill(2);
     cluster.at(0).sign(&third).await.unwrap();
     cluster.at(1).sign(&second).await.unwrap();
-    let last = client.seal(message_params("one too many")).unwrap();
+    let last = client.sign_intent(message_params("one too many")).unwrap();
     let state = async |c: &Client| c.find_request(last.request_id()).await.unwrap().state;
     assert_limit_exceeded(cluster.at(0).sign(&last).await, "fast-hour", 3_600);
     assert_eq!(state(&client).await, RequestState::Refused("VELOCITY_LIMIT".into()));
@@ -220,7 +220,7 @@ async fn hung_voters_are_reported_and_blocked_requests_resume_when_they_respond(
     create_fast(&client).await;
     let unreachable = |facts: &BTreeMap<String, String>| facts.get("node").cloned().unwrap_or_default();
     WITNESSES.iter().for_each(|witness| cluster.set_paused(*witness, true));
-    let first = client.seal(message_params("while they hang")).unwrap();
+    let first = client.sign_intent(message_params("while they hang")).unwrap();
     let (reason, facts) = error_details(cluster.at(0).sign(&first).await);
     assert_eq!((reason, unreachable(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
     let resubmitted = error_details(client.sign(&first).await);
@@ -254,7 +254,7 @@ async fn sign_while_voter_crashes(cluster: &mut Cluster, client: &Client, place:
     cluster.kill(WITNESSES[0]);
     cluster.launch(WITNESSES[0], &[("TALLY_FAILPOINT", place)]);
     cluster.wait_serving(WITNESSES[0]).await;
-    let intent = client.seal(message_params(place).request_id(RequestId([id; 16]))).unwrap();
+    let intent = client.sign_intent(message_params(place).request_id(RequestId([id; 16]))).unwrap();
     cluster.at(0).sign(&intent).await.unwrap();
     cluster.wait_for_crash(WITNESSES[0]).await;
     cluster.launch(WITNESSES[0], &[]);

@@ -47,7 +47,7 @@ impl<'a> VoteRequester<'a> {
 
     /// Creates a distinct intent for each ID.
     pub fn intent(&self, client: &Client, id: u8) -> SignedIntent {
-        client.seal(message_params(&format!("request {id}")).request_id(RequestId([id; 16]))).unwrap()
+        client.sign_intent(message_params(&format!("request {id}")).request_id(RequestId([id; 16]))).unwrap()
     }
 
     /// The body that all signers would vote for, provided that the reservations are correct.
@@ -181,7 +181,7 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
         assert!(requester.request_unit(&intent, unit).await.unwrap().vote.is_some());
     }
     // Another intent under the same id.
-    let other = client.seal(message_params("something else").request_id(RequestId([2; 16]))).unwrap();
+    let other = client.sign_intent(message_params("something else").request_id(RequestId([2; 16]))).unwrap();
     assert_eq!(requester.code_and_reason(&other, Some(reservations(&right, 2))).await.1, Reason::RequestIdConflict);
     // A node whose operator has other rules.
     let mut request = v1::VoteRequest { bundle_digest: vec![0; 32], ..Default::default() };

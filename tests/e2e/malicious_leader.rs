@@ -270,7 +270,7 @@ async fn voter_cannot_be_made_to_forget_the_intent_bound_to_a_request_id() {
     cluster.production_timings();
     let mut cluster = start_limited(cluster).await;
     let client = cluster.client("payouts-1");
-    let of_one_id = |text| client.seal(message_params(text).request_id(RequestId([7; 16]))).unwrap();
+    let of_one_id = |text| client.sign_intent(message_params(text).request_id(RequestId([7; 16]))).unwrap();
     let (first, second) = (of_one_id("one"), of_one_id("another"));
     // Node 1 gets node 3's vote for the first intent, with nodes 1 and 2 as signers. It never announces a signature.
     let mut leader = Leader::at(&cluster, 2).await;

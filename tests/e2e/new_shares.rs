@@ -126,7 +126,9 @@ async fn create_3_of(cluster: &Cluster, name: &str, scheme: Scheme, purpose: Pur
     let threshold = Threshold::new(3, cluster.nodes.len() as u32).unwrap();
     let client = cluster.client("payouts-1");
     client
-        .create_key(&client.seal(RequestParams::create_key(key(name), KeySpec { scheme, purpose, threshold })).unwrap())
+        .create_key(
+            &client.sign_intent(RequestParams::create_key(key(name), KeySpec { scheme, purpose, threshold })).unwrap(),
+        )
         .await
         .unwrap();
     client.key(&key(name)).await.unwrap().public_key
@@ -219,7 +221,7 @@ async fn invalid_changes_are_refused_with_a_reason(cluster: &mut Cluster) {
         assert!(reason == Reason::ParameterRange && detail.contains(expected_text), "{reason:?}: {detail}");
     }
     assert_eq!(reason(change(cluster, "fast", reshare(2, &[3, 4])).await), Reason::PolicyDenied);
-    let stale = submit_change(cluster, 0, &client.seal(first_refresh("fast")).unwrap()).await;
+    let stale = submit_change(cluster, 0, &client.sign_intent(first_refresh("fast")).unwrap()).await;
     assert_eq!(refusal(stale, "epoch"), (Reason::StaleEpoch, "3".into()));
 
     let [one, other] = [(); 2].map(|()| change_intent(cluster, "fast", ShareChange::Refresh));
@@ -337,7 +339,7 @@ async fn reshare_needs_approval_and_key_can_still_be_retired(cluster: &Cluster) 
     // Only one holder stays, so a departing holder must also act as a dealer.
     assert_eq!(submit_change(cluster, 0, &intent).await.unwrap().rule.as_deref(), Some("no-spare"));
     wait_for_newest_epoch(cluster, "tap").await;
-    signature(cluster, 4, &client.seal(RequestParams::sign_message(key("tap"), b"hi".to_vec())).unwrap())
+    signature(cluster, 4, &client.sign_intent(RequestParams::sign_message(key("tap"), b"hi".to_vec())).unwrap())
         .await
         .unwrap();
 

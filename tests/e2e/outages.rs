@@ -32,11 +32,11 @@ async fn cluster_signs_with_one_node_down_and_refuses_with_two_until_they_return
 
     cluster.kill(2);
     let id = RequestId([9; 16]);
-    let intent = client.seal(message_params("later").request_id(id)).unwrap();
+    let intent = client.sign_intent(message_params("later").request_id(id)).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::Signers);
     assert!(matches!(cluster.at(0).request(id).await.unwrap().state, RequestState::Received));
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let create = client.seal(RequestParams::create_key(key("new"), spec)).unwrap();
+    let create = client.sign_intent(RequestParams::create_key(key("new"), spec)).unwrap();
     assert_eq!(reason(cluster.at(0).create_key(&create).await), Reason::Participants);
 
     for i in [1, 2] {
@@ -62,7 +62,7 @@ async fn one_unresponsive_node_is_skipped_and_two_are_named_in_the_error() {
     }
     cluster.set_paused(2, true);
     let id = RequestId([5; 16]);
-    let intent = client.seal(message_params("nobody there").request_id(id)).unwrap();
+    let intent = client.sign_intent(message_params("nobody there").request_id(id)).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::Signers);
     cluster.set_paused(1, false);
     cluster.set_paused(2, false);

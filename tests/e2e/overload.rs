@@ -180,7 +180,7 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     cluster.set_paused(1, true);
     cluster.set_paused(2, true);
     let (hurried, client_cert) = (RequestId([8; 16]), &cluster.clients["payouts-1"].tls);
-    let intent = Some(raw::envelope_of(&client.seal(message_params("in a hurry").request_id(hurried)).unwrap()));
+    let intent = Some(raw::envelope_of(&client.sign_intent(message_params("in a hurry").request_id(hurried)).unwrap()));
     let gone = refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
     assert!(matches!(gone.code(), Code::DeadlineExceeded | Code::Cancelled), "{gone:?}");
     wait_until("the work has ended", async || telemetry::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0)
@@ -192,7 +192,7 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     assert!(!continued, "the others were back, and nobody waited");
     // A call whose deadline has already passed is not processed at all.
     let late = RequestId([9; 16]);
-    let intent = Some(raw::envelope_of(&client.seal(message_params("too late").request_id(late)).unwrap()));
+    let intent = Some(raw::envelope_of(&client.sign_intent(message_params("too late").request_id(late)).unwrap()));
     let refused = call_past_deadline(&cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
     assert_eq!(reason_and_code::<()>(Err(refused)), (Code::DeadlineExceeded, Reason::Deadline));
     assert_eq!(reason(client.request(late).await), Reason::RequestNotFound);

@@ -34,7 +34,7 @@ async fn a_payment_file_is_signed_by_its_rule_and_a_wrong_one_is_refused() {
     let wrong_sum = FILE.replacen(&format!("<CtrlSum>{sum}<"), "<CtrlSum>1.00<", 1);
     assert_eq!(reason(sign(&client, payment(&wrong_sum)).await), Reason::PaymentInvalid);
     // A simulation reports the same error.
-    let evaluation = client.simulate(&client.seal(payment(&wrong_sum)).unwrap(), None).await.unwrap();
+    let evaluation = client.simulate(&client.sign_intent(payment(&wrong_sum)).unwrap(), None).await.unwrap();
     assert_eq!(evaluation.reason.as_deref(), Some(Reason::PaymentInvalid.as_str()));
     assert!(evaluation.errors[0].contains("`CtrlSum` of `GrpHdr` says 1.00"), "{:?}", evaluation.errors);
     let entity = FILE.replacen("?>", "?><!DOCTYPE x [<!ENTITY e SYSTEM \"file:///etc/passwd\">]>", 1);
@@ -81,7 +81,7 @@ async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     let hot = create_hot(&client).await;
     // The file is larger than one upload chunk, and larger than one response to a peer.
     let small = payroll(300, 1) + &format!("<!--{}-->", " ".repeat(1_000_000));
-    let intent = client.seal(payment(&small)).unwrap();
+    let intent = client.sign_intent(payment(&small)).unwrap();
     let send = async |node, intent| raw::sign(raw::as_client(&cluster, node).await, intent).await;
     assert_eq!(raw::reason_and_code(send(0, raw::envelope_of(&intent)).await).1, Reason::ContentMissing);
     assert_eq!(client.simulate(&intent, None).await.unwrap().verdict, "permit");

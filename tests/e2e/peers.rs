@@ -49,7 +49,7 @@ async fn s_3_20_peer_with_a_false_index_or_protocol_violation_is_refused_and_nam
     let mut node2 = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await);
     let mut node3 = PeerServiceClient::new(raw::as_node(&cluster, 2, 0).await);
 
-    let intent = client.seal(message_params("with a liar").request_id(RequestId([1; 16]))).unwrap();
+    let intent = client.sign_intent(message_params("with a liar").request_id(RequestId([1; 16]))).unwrap();
     propose(&cluster, &mut node2, [1; 16], &intent).await.unwrap();
 
     // Node 2 claims to be party 3. Node 3, which is not in S, first claims to be party 2 and then uses its real index.
@@ -62,7 +62,7 @@ async fn s_3_20_peer_with_a_false_index_or_protocol_violation_is_refused_and_nam
 
     // While that session runs, nobody else can start one for the request; the same session id is taken.
     assert_eq!(reason_and_code(propose(&cluster, &mut node2, [2; 16], &intent).await).1, Reason::Contention);
-    let other = client.seal(message_params("same session").request_id(RequestId([2; 16]))).unwrap();
+    let other = client.sign_intent(message_params("same session").request_id(RequestId([2; 16]))).unwrap();
     assert_eq!(reason_and_code(propose(&cluster, &mut node2, [1; 16], &other).await).1, Reason::Malformed);
 
     // Garbage ends the session with node 2's name in the log of node 1, and the request can then be signed properly.
@@ -90,12 +90,12 @@ async fn peer_runs_its_own_admission_checks_on_proposals() {
     let mut node2 = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await);
 
     // The peer refuses a leader's proposal that the policy denies.
-    let denied = client.seal(pay(0, 5_000)).unwrap();
+    let denied = client.sign_intent(pay(0, 5_000)).unwrap();
     let outcome = propose(&cluster, &mut node2, [1; 16], &denied).await;
     assert_eq!(reason_and_code(outcome), (Code::PermissionDenied, Reason::PolicyDenied));
 
     // A signer set must have exactly t members, including the leader and the peer.
-    let intent = client.seal(message_params("sets")).unwrap();
+    let intent = client.sign_intent(message_params("sets")).unwrap();
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let mut request = v1::ProposeSignRequest {
         epoch: 1,
@@ -119,7 +119,7 @@ async fn peer_runs_its_own_admission_checks_on_proposals() {
     assert_eq!(reason_and_code(node2.propose_sign(request.clone()).await).1, Reason::ParameterRange);
 
     // A proposal whose deadline has passed is not processed, and nothing is stored.
-    let hurried = client.seal(message_params("too late").request_id(RequestId([7; 16]))).unwrap();
+    let hurried = client.sign_intent(message_params("too late").request_id(RequestId([7; 16]))).unwrap();
     request.intent = Some(raw::signed(&cluster, hurried.intent()));
     request.attempt = 1;
     let method = "tally.v1.PeerService/ProposeSign";
@@ -140,7 +140,7 @@ async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() 
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let intent = client.seal(RequestParams::create_key(key("fast"), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key("fast"), spec)).unwrap();
     // Node 2 is at work on the same request for another leader.
     let mut rival = PeerServiceClient::new(raw::as_node(&cluster, 2, 1).await);
     let proposal = v1::ProposeKeyRequest {
@@ -164,7 +164,7 @@ async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() 
 async fn client_and_node_identities_are_not_interchangeable() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    let intent = client.seal(message_params("x")).unwrap();
+    let intent = client.sign_intent(message_params("x")).unwrap();
     let mut as_client = PeerServiceClient::new(raw::as_client(&cluster, 0).await);
     let outcome = propose(&cluster, &mut as_client, [1; 16], &intent).await;
     assert_eq!(reason_and_code(outcome), (Code::Unauthenticated, Reason::UnknownNode));

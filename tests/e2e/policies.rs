@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 
 fn veto_intent(client: &Client, bundle: &TestBundle) -> tally_client::SignedIntent {
     let name = BundleName { version: bundle.bundle.version(), digest: bundle.digest() };
-    client.seal(RequestParams::veto_policy(name).unwrap()).unwrap()
+    client.sign_intent(RequestParams::veto_policy(name).unwrap()).unwrap()
 }
 
 /// A 100-byte message, which the first bundle permits and the more restrictive one denies.

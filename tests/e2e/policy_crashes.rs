@@ -73,7 +73,7 @@ async fn s_2_3_veto_holds_once_durable_and_can_be_retried_until_then() {
         let permissive = first.next(version, PERMISSIVE, &[ALICE, BOB]);
         assert_eq!(admins::propose(&client, &permissive).await.unwrap().proposal.state, "waiting");
         let name = BundleName { version, digest: permissive.digest() };
-        let veto = client.seal(RequestParams::veto_policy(name).unwrap()).unwrap();
+        let veto = client.sign_intent(RequestParams::veto_policy(name).unwrap()).unwrap();
         cluster.kill(victim);
         cluster.launch(victim, &[("TALLY_FAILPOINT", &format!("bundle-veto.{moment}"))]);
         cluster.wait_serving(victim).await;
@@ -137,7 +137,7 @@ async fn returning_node_catches_up_before_serving_and_receives_a_veto() {
     let more_permissive = permissive.next(4, ("policy.cedar", "decimal(\"5000\")", "decimal(\"6000\")"), &[ALICE, BOB]);
     admins::propose(&client, &more_permissive).await.unwrap();
     let name = BundleName { version: 4, digest: more_permissive.digest() };
-    let vetoed = client.veto(&client.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.unwrap();
+    let vetoed = client.veto(&client.sign_intent(RequestParams::veto_policy(name).unwrap()).unwrap()).await.unwrap();
     assert_eq!(vetoed.told.waiting.len(), 1);
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;

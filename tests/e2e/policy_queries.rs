@@ -17,7 +17,7 @@ async fn evaluating_a_draft_policy_has_no_side_effects() {
     // The draft is neither signed nor proposed.
     let draft = first.next(2, PERMISSIVE, &[]).bytes();
     for (whole, now, then) in [(900, "permit", "permit"), (2_000, "deny", "permit"), (6_000, "deny", "deny")] {
-        let intent = client.seal(pay(1, whole)).unwrap();
+        let intent = client.sign_intent(pay(1, whole)).unwrap();
         let active = client.simulate(&intent, None).await.unwrap();
         assert_eq!((active.verdict.as_str(), active.bundle.digest), (now, first.digest()), "{whole}");
         let drafted = client.simulate(&intent, Some(draft.clone())).await.unwrap();
@@ -36,7 +36,7 @@ async fn evaluating_a_draft_policy_has_no_side_effects() {
     let seen = reader.simulate(&own, None).await.unwrap();
     assert_eq!((seen.verdict.as_str(), seen.reason.as_deref()), ("deny", Some("POLICY_DENIED")));
     assert!(seen.rules.is_empty() && seen.near_misses.is_empty() && seen.charges.is_empty(), "{seen:?}");
-    let others = client.seal(pay(3, 900)).unwrap();
+    let others = client.sign_intent(pay(3, 900)).unwrap();
     assert_eq!(reason(reader.simulate(&others, None).await), Reason::Acl);
     assert_eq!(reason(client.simulate(&own, Some(b"draft".to_vec())).await), Reason::BundleInvalid);
     // Nothing was written, and the same intents can still be signed.
@@ -50,11 +50,11 @@ async fn past_decision_is_explained_under_the_bundle_active_at_the_time() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let text = "x".repeat(100);
-    let permitted = client.seal(message_params(&text)).unwrap();
+    let permitted = client.sign_intent(message_params(&text)).unwrap();
     cluster.at(0).sign(&permitted).await.unwrap();
     let restrictive = first.next(2, RESTRICTIVE, &[ALICE, BOB]);
     admins::propose(&cluster.at(0), &restrictive).await.unwrap();
-    let denied = client.seal(message_params(&text)).unwrap();
+    let denied = client.sign_intent(message_params(&text)).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&denied).await), Reason::PolicyDenied);
 
     let reported = cluster.at(0).explain(permitted.request_id()).await.unwrap();
@@ -85,10 +85,10 @@ async fn past_requests_are_replayed_against_a_draft_policy() {
     create_fast(&client).await;
     create_hot(&client).await;
     let node = cluster.at(0);
-    let long = client.seal(message_params(&"x".repeat(100))).unwrap();
+    let long = client.sign_intent(message_params(&"x".repeat(100))).unwrap();
     node.sign(&long).await.unwrap();
     sign(&node, message_params("short")).await.unwrap();
-    let large = client.seal(pay(1, 2_000)).unwrap();
+    let large = client.sign_intent(pay(1, 2_000)).unwrap();
     assert_eq!(reason(node.sign(&large).await), Reason::PolicyDenied);
     let (none, nothing) = (UnixMillis(0), first.next(2, NO_CHANGE, &[]).bytes());
 
@@ -124,8 +124,8 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
     let node = cluster.at(0);
     create_fast(&client).await;
     create_board(&client).await;
-    let one = client.seal(message_params("one")).unwrap();
-    let two = client.seal(message_params("two")).unwrap();
+    let one = client.sign_intent(message_params("one")).unwrap();
+    let two = client.sign_intent(message_params("two")).unwrap();
     node.sign(&one).await.unwrap();
     node.sign(&two).await.unwrap();
     let signed = submit_pending(&node, board_message("signed")).await.request_id();
@@ -151,7 +151,7 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
         ("awaiting-approval", vec!["minutes: 1 of treasury".to_owned()])
     );
     assert_eq!(node.explain(rejected).await.unwrap().outcome.unwrap().state, "rejected");
-    let requests = node.simulate(&client.seal(board_message("another")).unwrap(), None).await.unwrap();
+    let requests = node.simulate(&client.sign_intent(board_message("another")).unwrap(), None).await.unwrap();
     let approvers: Vec<_> = requests.approvers.iter().map(|approver| approver.as_str()).collect();
     assert_eq!((requests.verdict.as_str(), approvers), ("needs-approval", vec!["alice", "bob"]));
 

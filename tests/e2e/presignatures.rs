@@ -148,12 +148,12 @@ async fn s_3_3_kill_at_any_step_of_single_call_signing_loses_nothing() {
         restart(&mut cluster, victim, &env).await;
         // Create demand at the leader. If the member has restarted, the leader discovers here that the member has lost
         // its presignatures.
-        let demand = client.seal(pay(n, 1)).unwrap();
+        let demand = client.sign_intent(pay(n, 1)).unwrap();
         cluster.at(0).sign(&demand).await.unwrap();
         // The member may write this result after the leader has responded. That write must not hit the failpoint.
         cluster.at(1).sign(&demand).await.unwrap();
         wait_pool_filled(&cluster, "hot").await;
-        let (intent, direct) = (client.seal(pay(n + 1, 1)).unwrap(), stage_count(&cluster, "direct").await);
+        let (intent, direct) = (client.sign_intent(pay(n + 1, 1)).unwrap(), stage_count(&cluster, "direct").await);
         std::fs::write(&arm, &place).unwrap();
         let early = cluster.at(0).sign(&intent).await;
         cluster.wait_for_crash(victim).await;

@@ -243,7 +243,7 @@ async fn freeze_is_remembered(cluster: &Cluster, client: &Client, created: &Fixt
     assert_eq!(freezes.len(), 1);
     let lift = tally_client::RequestParams::unfreeze(&key_scope("tap"), freezes.into_iter().map(|f| f.name).collect())
         .unwrap();
-    client.unfreeze(&client.seal(lift).unwrap()).await.unwrap();
+    client.unfreeze(&client.sign_intent(lift).unwrap()).await.unwrap();
     for i in 0..3 {
         wait_for_freezes(cluster, i, 0).await;
     }

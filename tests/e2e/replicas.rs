@@ -175,7 +175,7 @@ async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_b
 
     let mut second = first.standby(second_port);
     second.kill();
-    let intent = client.seal(message_params("only the primary has this")).unwrap();
+    let intent = client.sign_intent(message_params("only the primary has this")).unwrap();
     let signed = client.sign(&intent).await.unwrap();
     let token = cards::tokenize(&client, "cards", &nth_card(1)).await.unwrap().token;
     // Once the follower has the commits, destroy both the owner's disk and the primary database.

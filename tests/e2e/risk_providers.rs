@@ -44,7 +44,7 @@ fn intent_with_score(
     let (subject, expires_at) = (draft.intent().subject_digest(), expires_at.unwrap_or(draft.intent().expires_at));
     let (provider, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
     let reported = Attestation { source: provider, subject, model, score: Some(score), verdict: None, expires_at };
-    draft.add_statement(&reported.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
+    draft.add_attestation(&reported.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
     draft.seal(client.profile()).unwrap()
 }
 

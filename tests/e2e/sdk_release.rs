@@ -23,9 +23,12 @@ async fn an_unknown_exact_action_is_refused_although_policy_permits_its_category
     let later =
         |category| RequestParams::exact(ExactAction::new("later", category), key("fast"), Purpose::Message, Vec::new());
     assert_eq!(reason(sign(&client, later(Action::Sign)).await), Reason::Malformed);
-    assert_eq!(reason(client.freeze(&client.seal(later(Action::Freeze)).unwrap()).await), Reason::Malformed);
+    assert_eq!(reason(client.freeze(&client.sign_intent(later(Action::Freeze)).unwrap()).await), Reason::Malformed);
     // A retirement has the same content kind as an exact action.
-    assert_eq!(reason(client.retire_key(&client.seal(later(Action::RetireKey)).unwrap()).await), Reason::Malformed);
+    assert_eq!(
+        reason(client.retire_key(&client.sign_intent(later(Action::RetireKey)).unwrap()).await),
+        Reason::Malformed
+    );
 
     sign(&client, message_params("hello")).await.unwrap();
     assert_eq!(client.key_details(&key("fast")).await.unwrap().exact_purpose, "message");

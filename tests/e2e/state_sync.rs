@@ -123,7 +123,7 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     cluster.wait_all_serving().await;
     let client = cluster.at(0);
     make_keys(&cluster).await;
-    let intent = client.seal(message_params("one").request_id(RequestId([1; 16]))).unwrap();
+    let intent = client.sign_intent(message_params("one").request_id(RequestId([1; 16]))).unwrap();
     let signed = cluster.at(NEW_NODE).sign(&intent).await.unwrap();
     sign(&client, message_params("two")).await.unwrap();
     let [rejected, cancelled, waiting] = [

@@ -115,7 +115,7 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
             threshold: Threshold::new(2, 3).unwrap(),
             purpose: Purpose::Transaction,
         };
-        client.create_key(&client.seal(RequestParams::create_key(name.clone(), spec)).unwrap()).await.unwrap();
+        client.create_key(&client.sign_intent(RequestParams::create_key(name.clone(), spec)).unwrap()).await.unwrap();
     }
 
     let until = Instant::now() + Duration::from_secs(seconds);
@@ -158,8 +158,9 @@ async fn call(client: &Client, name: &KeyName, max_total: u128, numbers: &Atomic
     while !stop_condition.is_met() {
         let number = numbers.fetch_add(1, Ordering::Relaxed);
         let whole = stop_condition.amount(name, number);
-        let intent =
-            client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
+        let intent = client
+            .sign_intent(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO)))
+            .unwrap();
         if !stop_condition.record_request(intent.request_id(), name, whole, max_total) {
             break;
         }
@@ -267,7 +268,8 @@ async fn exhaust_budget(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
         if micro == 0 {
             break;
         }
-        let intent = client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, nonce, micro))).unwrap();
+        let intent =
+            client.sign_intent(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, nonce, micro))).unwrap();
         client.sign(&intent).await.expect("what nobody has taken can be had");
         taken.push(micro);
         assert!(taken.len() < 100, "the line never ends");

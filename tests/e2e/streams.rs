@@ -79,7 +79,7 @@ async fn one_stream_signs_many_requests_and_changes_are_streamed_from_a_cursor()
     create_board(&client).await;
 
     let requests = (0..40).map(|n| if n == 7 { pay(n, 5) } else { message_params(&format!("number {n}")) });
-    let intents: Vec<_> = requests.map(|params| client.seal(params).unwrap()).collect();
+    let intents: Vec<_> = requests.map(|params| client.sign_intent(params).unwrap()).collect();
     let outcomes = client.batch_sign(&intents).await;
     for (n, (intent, outcome)) in intents.iter().zip(&outcomes).enumerate() {
         match outcome {
@@ -113,11 +113,11 @@ async fn one_stream_signs_many_requests_and_changes_are_streamed_from_a_cursor()
     let watcher = Watcher::start(&node, "").await;
     cluster.stop(0);
     watcher.wait_closed().await.expect("a node that stops ends the stream in good order");
-    let more = client.seal(message_params("while node 1 is away")).unwrap();
+    let more = client.sign_intent(message_params("while node 1 is away")).unwrap();
     cluster.at(1).sign(&more).await.unwrap();
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
-    let after = client.seal(message_params("and back")).unwrap();
+    let after = client.sign_intent(message_params("and back")).unwrap();
     cluster.at(0).sign(&after).await.unwrap();
     let node = cluster.at(0);
     let (reported, _) =

@@ -201,7 +201,8 @@ async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
     for turn in 0..6 {
         for (name, public) in [("said", &of_shares), ("sealed", &of_hsm)] {
             let text = format!("turn {turn}");
-            let intent = client.seal(RequestParams::sign_personal_message(key(name), text.clone().into())).unwrap();
+            let intent =
+                client.sign_intent(RequestParams::sign_personal_message(key(name), text.clone().into())).unwrap();
             let signed = client.sign(&intent).await.unwrap();
             let whole = signed.ethereum_signature().unwrap();
             add("message", &text, &whole, public);

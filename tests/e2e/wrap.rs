@@ -25,12 +25,12 @@ async fn kek_calls_run_on_the_home_node_via_any_node_and_are_idempotent_across_r
 
     let id = RequestId([7; 16]);
     let (params, plain) = wrap_request(&client, "vault", id, CANARY);
-    let to_wrap = client.seal(params).unwrap();
+    let to_wrap = client.sign_intent(params).unwrap();
     let wrapped = client.wrap(&to_wrap, &plain).await.unwrap();
     assert_eq!((wrapped.by.version, wrapped.by.rule.as_str(), &wrapped.by.home), (KekNumber(1), "vaults", &home(1)));
     assert_eq!(unwrap_blob(&client.rotated(2), "vault", &wrapped.blob).await, CANARY);
 
-    let to_generate = client.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
+    let to_generate = client.sign_intent(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
     let generated = client.generate_data_key(&to_generate).await.unwrap();
     let data_key = generated.plaintext.as_ref().unwrap().expose().to_vec();
     assert_eq!((data_key.len(), unwrap_blob(&client, "vault", &generated.wrapped.blob).await), (32, data_key.clone()));
@@ -40,7 +40,7 @@ async fn kek_calls_run_on_the_home_node_via_any_node_and_are_idempotent_across_r
 
     let rotated = change(&client, "vault", KekChange::Rotate).await.unwrap();
     assert_eq!((rotated.version.number, rotated.rule.as_str()), (KekNumber(2), "change-keks"));
-    let to_rewrap = client.seal(RequestParams::rewrap(key("vault"), ledger(), &wrapped.blob, None)).unwrap();
+    let to_rewrap = client.sign_intent(RequestParams::rewrap(key("vault"), ledger(), &wrapped.blob, None)).unwrap();
     let recreated = client.rewrap(&to_rewrap, &wrapped.blob).await.unwrap();
     assert_eq!(recreated.by.version, KekNumber(2));
     assert_eq!(unwrap_blob(&client, "vault", &recreated.blob).await, CANARY);
@@ -70,7 +70,7 @@ async fn kek_calls_run_on_the_home_node_via_any_node_and_are_idempotent_across_r
     }
     // The request ID is bound to this intent permanently, even if the response would hold no secret.
     let (other, other_plain) = crate::harness::vault::wrap_request(&client, "vault", id, b"another");
-    assert_eq!(reason(client.wrap(&client.seal(other).unwrap(), &other_plain).await), Reason::RequestIdConflict);
+    assert_eq!(reason(client.wrap(&client.sign_intent(other).unwrap(), &other_plain).await), Reason::RequestIdConflict);
     let displayed = client.find_request(id).await.unwrap();
     assert_eq!((displayed.action.as_str(), displayed.state), ("wrap", RequestState::Completed(None)));
     let versions = client.kek(&key("vault")).await.unwrap().versions;
@@ -147,7 +147,7 @@ async fn length_rule_and_purpose_errors_name_the_problem() {
         assert_eq!(unwrap_blob(&client, "vault", &blob).await, vec![1; bytes]);
     }
     let other = RequestParams::generate_data_key(key("vault"), context(&[("app", "other")]), 32, true);
-    let denied = client.generate_data_key(&client.seal(other).unwrap()).await.map(|_| ()).unwrap_err();
+    let denied = client.generate_data_key(&client.sign_intent(other).unwrap()).await.map(|_| ()).unwrap_err();
     let refused = denied.refused().unwrap();
     assert_eq!((refused.reason, refused.metadata["rule"].as_str()), (Reason::PolicyDenied, "vaults"));
     assert_eq!(refused.metadata["condition"], r#"context.wrap.context.contains("app=ledger")"#);
@@ -191,8 +191,9 @@ async fn detached_payload_must_match_the_intent() {
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
     let blob = wrap(&client, "vault", b"secret").await.unwrap().blob;
-    let envelope =
-        |client: &Client, params: RequestParams| Some(raw::signed(&cluster, client.seal(params).unwrap().intent()));
+    let envelope = |client: &Client, params: RequestParams| {
+        Some(raw::signed(&cluster, client.sign_intent(params).unwrap().intent()))
+    };
     let mut service = KeyWrapServiceClient::new(raw::as_client(&cluster, 0).await);
 
     let (params, _) = wrap_request(&client, "vault", RequestId([1; 16]), b"bound");
@@ -222,7 +223,7 @@ async fn detached_payload_must_match_the_intent() {
     // Only the client that signed the intent may submit it.
     let mine = raw::signed(
         &cluster,
-        client.seal(RequestParams::change_kek(key("vault"), KekChange::Rotate)).unwrap().intent(),
+        client.sign_intent(RequestParams::change_kek(key("vault"), KekChange::Rotate)).unwrap().intent(),
     );
     let channel = raw::connect(&cluster, 0, &cluster.clients["payouts-2"].tls).await.unwrap();
     let by_another = KeyWrapServiceClient::new(channel).change_kek(v1::ChangeKekRequest { intent: Some(mine) }).await;

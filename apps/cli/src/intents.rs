@@ -47,7 +47,7 @@ impl IntentStore {
         params: RequestParams,
         id: Option<RequestId>,
     ) -> anyhow::Result<PreparedIntent> {
-        self.prepare_with(client, params, id, |params| Ok(client.seal(params)?))
+        self.prepare_with(client, params, id, |params| Ok(client.sign_intent(params)?))
     }
 
     /// Returns the matching stored intent, or calls `sign` to sign a new one.
@@ -67,7 +67,7 @@ impl IntentStore {
         };
         let params = params.request_id(id);
         if let Some(intent) = self.find(client, id)? {
-            let intent = if params.is_asked_by(&intent) { intent } else { sign(params)? };
+            let intent = if params.matches_intent(&intent) { intent } else { sign(params)? };
             return Ok(PreparedIntent { intent, has_explicit_id: true });
         }
         let intent = sign(params)?;

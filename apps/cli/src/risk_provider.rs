@@ -32,14 +32,14 @@ impl RiskProviderArgs {
     /// Signs an intent that includes the attestations of all risk providers.
     pub fn sign_intent(&self, client: &Client, params: RequestParams) -> anyhow::Result<SignedIntent> {
         if self.commands.is_empty() {
-            return Ok(client.seal(params)?);
+            return Ok(client.sign_intent(params)?);
         }
         let mut draft = params.draft(client.profile())?;
-        let request = draft.source_request();
+        let request = draft.attestation_request();
         for (command, number) in self.commands.iter().zip(1..) {
             // Identify the command by number, because its text may contain a credential.
             let unsent = || format!("the request was not sent, because --risk-provider number {number} failed");
-            draft.add_statement(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
+            draft.add_attestation(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
         Ok(draft.seal(client.profile())?)
     }

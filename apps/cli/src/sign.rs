@@ -260,8 +260,7 @@ fn is_evm_transaction(signed: &Signed) -> bool {
 
 /// Notes on invisible bytes that are signed too: a verifier with only the visible text would fail.
 fn invisible_byte_notes(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
-    use ContentKind::{BitcoinMessage, Message, PersonalMessage, SolanaMessage};
-    if !matches!(kind, Message | PersonalMessage | BitcoinMessage | SolanaMessage) {
+    if !kind.payload().is_some_and(PayloadKind::is_message) {
         return Vec::new();
     }
     let wide = content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]);

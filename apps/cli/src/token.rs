@@ -267,7 +267,7 @@ impl Delete {
 fn request_id_or_new(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId> {
     Ok(match given {
         Some(id) => id,
-        None => client.draw_request_id()?,
+        None => client.new_request_id()?,
     })
 }
 

@@ -1,4 +1,4 @@
-// The HTTP API of the node that serves this console (apps/node/src/console), and its response types.
+// The HTTP API of the node that serves this console (apps/node/src/api/console), and its response types.
 
 export interface ErrorBody {
   reason: string;

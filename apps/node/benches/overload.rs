@@ -86,7 +86,7 @@ impl Samples {
 async fn run_healthy_client(cluster: &Cluster, client: &Client, time: Duration, phase: &str) -> Samples {
     let (mut samples, began, mut n) = (Samples::default(), Instant::now(), 0_u64);
     while began.elapsed() < time {
-        let intent = client.seal(message_params(&format!("{phase} {n}"))).unwrap();
+        let intent = client.sign_intent(message_params(&format!("{phase} {n}"))).unwrap();
         let client = client.rotated(n as usize);
         let at = Instant::now();
         match client.sign(&intent).await {
@@ -124,7 +124,7 @@ async fn capacity(client: &Client, time: Duration) -> f64 {
         workers.spawn(async move {
             let mut n = 0;
             while began.elapsed() < time {
-                let intent = client.seal(message_params(&format!("capacity {worker} {n}"))).unwrap();
+                let intent = client.sign_intent(message_params(&format!("capacity {worker} {n}"))).unwrap();
                 done.fetch_add(u64::from(client.sign(&intent).await.is_ok()), Ordering::Relaxed);
                 n += 1;
             }

@@ -83,7 +83,7 @@ async fn measure() {
         requesters[0].peer.clone().fetch_freezes(v1::FetchFreezesRequest { skip: 0 }).await.unwrap();
         record("one peer echo", began);
 
-        let intent = client.seal(message_params(&format!("request {round}"))).unwrap();
+        let intent = client.sign_intent(message_params(&format!("request {round}"))).unwrap();
         let body = requesters[0].body(
             &intent,
             Some(limits_votes::reservations(&Charge { max: LIMIT_MAX, ..limits_votes::charge() }, round.into())),

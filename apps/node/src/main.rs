@@ -6,12 +6,12 @@ use clap_complete::Shell;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tally_domain::ports::hsm::HsmError;
 use tally_domain::quorum::{Consent, NodeAssignment, Tolerance};
 use tally_domain::{KeyName, NodeName};
 use tally_node::Destination;
 use tally_node::config::{Config, Isolation, LogFormat};
 use tally_node::traces::Exporter;
+use tally_ports::hsm::HsmError;
 
 /// Run one node of a Tigertally cluster, or perform a maintenance task on it.
 #[derive(Debug, Parser)]
@@ -222,7 +222,7 @@ async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
         let (id, out) = (tally_node::request_restore(&config, out).await?, out.display());
         return print_line(&format!(
             "request {id}\nGive the custodians {out}, and this id in person. Offline they run:\n    \
-             tally-recover grant MEDIUM --request {out} --request-id ID --out GRANT"
+             tally-recover grant BACKUP_DIR --request {out} --request-id ID --out GRANT"
         ));
     }
     let Some(grant) = &args.restore else { return tally_node::run(config).await };

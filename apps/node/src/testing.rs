@@ -7,10 +7,10 @@ use crate::net::caller::Caller;
 use serde_json::Value;
 use std::time::Duration;
 use tally_chains::TransactionRequest;
-use tally_domain::ports::store::tokens::SealedCard;
 use tally_domain::roster::Roster;
 use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{ClientId, NodeName};
+use tally_ports::store::tokens::SealedCard;
 use tally_tokenization::Pan;
 
 /// The result of parsing one call of a JSON-RPC body, before any signing.

@@ -61,7 +61,7 @@ pub fn owner(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label
         backups.filter(is_candidate).max_by_key(|backup| (is_own(backup), backup.created_at)).with_context(|| {
             let under = if given.is_some() { " under that recovery key" } else { "" };
             format!(
-                "{} has no backup{under}: specify one node's backup directory (`medium` in its configuration)",
+                "{} has no backup{under}: specify one node's backup directory (`backup_dir` in its configuration)",
                 backup_dir.dir().display()
             )
         })?;

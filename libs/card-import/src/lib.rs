@@ -137,7 +137,7 @@ impl Import {
             return Err(UsageError(format!("the file has more than {ROWS_MAX} cards; split it")).into());
         }
         let call = Call::TokenizeMany { rows_max, import: Some(Source { id, source: survey.digest }) };
-        let intent = client.seal(RequestParams::tokens(domain.clone(), "", call).note(&self.note))?;
+        let intent = client.sign_intent(RequestParams::tokens(domain.clone(), "", call).note(&self.note))?;
         let mut stream = client.tokenize_many(&intent).await?;
         let (progress, read) = Progress::counted(&format!("importing from line {}", from + 1), file.metadata()?.len());
         let mut counts = Counts::default();

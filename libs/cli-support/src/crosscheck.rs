@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
-use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme, WalletKind};
+use tally_domain::{ChainFamily, Digest, Intent, PayloadKind, PublicKey, Scheme, WalletFormat};
 
 /// A compressed point of secp256k1; an Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -73,21 +73,21 @@ pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
 
 /// Verifies a Bitcoin or Solana response. Reassembling the content shows that each signature covers one part of it, and
 /// was made with that part's key.
-fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
+fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
     let all_signatures = all_signatures(signed);
     for entry in &all_signatures {
         let (key, digest) = (entry.bare_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
-        match (kind, digest) {
-            (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
+        match (kind.spec().family, digest) {
+            (ChainFamily::Bitcoin, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
                 let signature = secp256k1::ecdsa::Signature::from_compact(entry.signature)?;
                 let verified =
                     signature.verify(Message::from_digest(digest.0), &secp256k1::PublicKey::from_slice(&key)?);
                 verified.context("the signature does not verify with libsecp256k1")?;
             }
-            (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) => {
-                bip340(&key, &ToSign::Digest(digest), entry.signature)?
+            (ChainFamily::Bitcoin, Some(digest)) => bip340(&key, &ToSign::Digest(digest), entry.signature)?,
+            (ChainFamily::Bitcoin, None) | (ChainFamily::Solana, _) => {
+                ed25519(&key, entry.signed_bytes, entry.signature)?
             }
-            _ => ed25519(&key, entry.signed_bytes, entry.signature)?,
         }
     }
     let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &all_signatures)?;

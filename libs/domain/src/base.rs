@@ -1,6 +1,8 @@
 //! Names, IDs and other plain values.
 
+pub mod backoff;
 pub mod chain;
+pub mod decimal;
 pub mod digest;
 pub mod edition;
 pub mod freeze_name;

@@ -15,7 +15,10 @@ pub mod records;
 mod request;
 mod signing;
 
-pub use base::{chain, digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold, time};
+pub use base::{
+    backoff, chain, decimal, digest, edition, freeze_name, ids, network, path, scheme, secret, share, text, threshold,
+    time,
+};
 pub use cluster::{activation, boot, freeze, quorum, restored, roster};
 pub use crypto::{dsse, spki};
 pub use facts::{account, currency};
@@ -26,6 +29,7 @@ pub use signing::{evidence, outcome, vote};
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
+pub use base::time::UnixMillis;
 pub use chain::{ChainFamily, ExactNetwork, WalletFormat};
 pub use currency::Currency;
 pub use digest::Digest;
@@ -49,7 +53,6 @@ pub use scheme::{Backing, HsmScheme, Purpose, Scheme};
 pub use secret::SecretBytes;
 pub use spki::PublicKey;
 pub use threshold::{SignerSet, Threshold};
-pub use time::UnixMillis;
 pub use wrap::{EncryptionContext, WrapCall, WrapFacts, WrapKind, WrapLabel, WrapSpec, WrappedKey};
 
 pub use ids::{PersonName, SourceName};

@@ -6,9 +6,9 @@ mod keys;
 pub(super) use keys::check_keys;
 
 use super::LIMITS;
+use super::actions::{self, RuleAction};
 use super::address;
 use super::assets::Assets;
-use super::contracts::CALLS;
 use super::durations::{self, DAY_MS};
 use super::lists::{ACCOUNT_FORM, Lists, iban, looks_like_address};
 use super::parse::{self, NAME_FORM, Source, valid_name};
@@ -30,26 +30,6 @@ const WINDOW_MIN_MS: u64 = 60 * 1_000;
 
 /// The longest window: a year. Reservations are stored for as long.
 const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
-
-/// The actions that limits apply to: those that use keys, and those that disclose something about cards. Only rules
-/// govern creating, changing and freezing keys, and deleting cards.
-const LIMITED_ACTIONS: [&str; 15] = [
-    "sign",
-    CALLS,
-    "sign_allowance",
-    "sign_typed_data",
-    "sign_payment",
-    "sign_message",
-    "sign_opaque",
-    "sign_raw",
-    "generate_data_key",
-    "wrap",
-    "unwrap",
-    "rewrap",
-    "tokenize",
-    "reveal",
-    "search_token",
-];
 
 const ACTION_FORM: &str =
     "it must use a key or cards, like `sign` or `reveal`; only rules control who may create, change or freeze a key";
@@ -221,8 +201,8 @@ impl Reader<'_> {
         }
         let id = self.source.value(&row.id, "limit id", NAME_FORM, |s| LimitId::parse(s).ok())?;
         let scope = self.scope(row)?;
-        if let Some(action) = row.action.as_ref().filter(|action| !LIMITED_ACTIONS.contains(&action.get_ref().as_str()))
-        {
+        let is_limited = |name: &str| actions::built_in(name).is_some_and(RuleAction::is_limited);
+        if let Some(action) = row.action.as_ref().filter(|action| !is_limited(action.get_ref())) {
             let given = action.get_ref().clone();
             return Err(self
                 .source

@@ -50,6 +50,5 @@ impl ExactFields<'_> {
 
 /// Converts an amount to a `Long`. It saturates, so an oversized amount exceeds every bound.
 fn units(amount: &Amount) -> i64 {
-    let low = amount.0.split_last_chunk().filter(|(high, _)| high.iter().all(|byte| *byte == 0));
-    low.and_then(|(_, low)| u64::from_be_bytes(*low).try_into().ok()).unwrap_or(i64::MAX)
+    amount.to_u128().and_then(|units| i64::try_from(units).ok()).unwrap_or(i64::MAX)
 }

@@ -2,7 +2,6 @@
 
 use super::{Change, Direction};
 use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, span_words};
-use crate::summary::format_amount;
 use tally_domain::ClientId;
 use tally_domain::facts::Amount;
 
@@ -52,7 +51,7 @@ fn is_lower(old: &Limit, new: &Limit) -> bool {
 /// Formats a limit with the field names of its file.
 fn describe(limit: &Limit) -> String {
     let cap = match limit.cap {
-        Cap::Amount { units, decimals } => format!("max {}", format_amount(&Amount::from(units), decimals)),
+        Cap::Amount { units, decimals } => format!("max {}", Amount::from(units).format(decimals)),
         Cap::Count(count) => format!("count {count}"),
     };
     let scope = limit.scope.fields().map(|(name, value)| format!(", {name} {value}")).collect::<String>();

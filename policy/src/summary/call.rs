@@ -1,6 +1,6 @@
 //! Summaries of calls to contracts whose ABI is in the bundle.
 
-use super::{amount_of, attribution_suffix, format_amount, sanitize};
+use super::{amount_of, attribution_suffix, sanitize};
 use crate::bundle::{Bundle, Call, Value};
 use std::fmt::Write as _;
 use tally_domain::Edition;
@@ -52,7 +52,7 @@ fn format_value(edition: Edition, value: &Value) -> String {
         Value::Units { amount, symbol, .. } if edition >= Edition::Two && *amount == Amount::MAX => {
             format!("all {symbol} (the largest number)")
         }
-        Value::Units { amount, symbol, decimals } => format!("{} {symbol}", format_amount(amount, *decimals)),
+        Value::Units { amount, symbol, decimals } => format!("{} {symbol}", amount.format(*decimals)),
         Value::Set(all) => {
             format!("[{}]", all.iter().map(|one| format_value(edition, one)).collect::<Vec<_>>().join(", "))
         }

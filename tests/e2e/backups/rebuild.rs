@@ -38,7 +38,7 @@ async fn keys_are_restored_after_the_loss_of_all_machines() {
     }
     assert_eq!(reason(sign(&cluster.at(0), message_params("too early")).await), Reason::HollowShare);
     let repair = ShareChangeParams { from: Epoch(2), change: ShareChange::Repair([home(2)].into()) };
-    let intent = client.seal(RequestParams::change_shares(key("fast"), &repair)).unwrap();
+    let intent = client.sign_intent(RequestParams::change_shares(key("fast"), &repair)).unwrap();
     assert_eq!(reason(cluster.at(0).change_shares(&intent).await), Reason::RepairNeeded);
     // Pruning must keep backups that the node has not restored, because they are the only copies.
     cluster.wait_for_backups(1, |backups| backups.old_count > 0).await;

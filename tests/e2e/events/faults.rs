@@ -25,7 +25,7 @@ async fn start(cluster: &mut Cluster, ahead_ms: u64) {
 async fn send_failing_requests(cluster: &Cluster, count: usize) -> Vec<String> {
     let client = cluster.at(0);
     for _ in 0..count {
-        let intent = client.seal(RequestParams::sign_message(key("none"), b"hello".to_vec())).unwrap();
+        let intent = client.sign_intent(RequestParams::sign_message(key("none"), b"hello".to_vec())).unwrap();
         assert_eq!(reason(client.sign(&intent).await), Reason::KeyNotFound);
     }
     sinks::read(cluster, 0, from_the_beginning(&["request"])).await

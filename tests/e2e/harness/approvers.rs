@@ -64,7 +64,7 @@ pub fn groups() -> String {
 /// `board`: Ed25519, 2 of 3, for messages that two of the treasury approve.
 pub async fn create_board(client: &Client) -> Vec<u8> {
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let intent = client.seal(RequestParams::create_key(key("board"), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key("board"), spec)).unwrap();
     client.create_key(&intent).await.unwrap().key.public_key
 }
 
@@ -74,7 +74,7 @@ pub fn board_message(text: &str) -> RequestParams {
 
 /// Submits a signing request and asserts that it is pending approval.
 pub async fn submit_pending(client: &Client, params: RequestParams) -> SignedIntent {
-    let intent = client.seal(params).unwrap();
+    let intent = client.sign_intent(params).unwrap();
     assert_eq!(reason(client.sign(&intent).await), Reason::ApprovalsRequired);
     intent
 }

@@ -38,17 +38,17 @@ pub fn spec(name: &str, storage_mode: Reversibility) -> DomainSpec {
 }
 
 pub async fn create_domain(client: &Client, spec: &DomainSpec) -> Result<DomainInfo, ClientError> {
-    let intent = client.seal(RequestParams::create_domain(spec).unwrap()).unwrap();
+    let intent = client.sign_intent(RequestParams::create_domain(spec).unwrap()).unwrap();
     Ok(client.create_domain(&intent).await?.0)
 }
 
 pub async fn change(client: &Client, domain: &str, change: DomainChange) -> Result<DoneBy, ClientError> {
-    client.change_domain(&client.seal(RequestParams::change_domain(key(domain), change)).unwrap()).await
+    client.change_domain(&client.sign_intent(RequestParams::change_domain(key(domain), change)).unwrap()).await
 }
 
 /// Returns a new request ID and the card bound to it.
 pub fn bind_card(client: &Client, card: &str, subject: Option<&str>) -> (tally_domain::RequestId, BoundCard) {
-    let id = client.draw_request_id().unwrap();
+    let id = client.new_request_id().unwrap();
     let subject = subject.map(|subject| Subject::parse(subject).unwrap());
     (id, BoundCard::new(client.profile(), id, SecretBytes::new(card.as_bytes().to_vec()), subject).unwrap())
 }
@@ -61,7 +61,7 @@ pub async fn tokenize_for_subject(
 ) -> Result<Tokenized, ClientError> {
     let (id, card) = bind_card(client, card, subject);
     let params = RequestParams::tokens(key(domain), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    client.tokenize(&client.seal(params).unwrap(), &card).await
+    client.tokenize(&client.sign_intent(params).unwrap(), &card).await
 }
 
 pub async fn tokenize(client: &Client, domain: &str, card: &str) -> Result<Tokenized, ClientError> {
@@ -71,7 +71,7 @@ pub async fn tokenize(client: &Client, domain: &str, card: &str) -> Result<Token
 pub async fn search(client: &Client, domain: &str, card: &str) -> Result<FoundTokens, ClientError> {
     let (id, card) = bind_card(client, card, None);
     let params = RequestParams::tokens(key(domain), "", Call::Search { card: card.commitment() }).request_id(id);
-    client.search(&client.seal(params).unwrap(), &card).await
+    client.search(&client.sign_intent(params).unwrap(), &card).await
 }
 
 pub fn reveal_params(domain: &str, token: &CardToken, form: Form, purpose: &str) -> RequestParams {
@@ -85,7 +85,7 @@ pub async fn reveal_as(
     form: Form,
     purpose: &str,
 ) -> Result<String, ClientError> {
-    client.reveal(&client.seal(reveal_params(domain, token, form, purpose)).unwrap()).await.map(|r| text(&r))
+    client.reveal(&client.sign_intent(reveal_params(domain, token, form, purpose)).unwrap()).await.map(|r| text(&r))
 }
 
 /// Reveals the full card number, with the purpose `refund`.
@@ -99,29 +99,29 @@ pub fn text(revealed: &Revealed) -> String {
 
 pub async fn show(client: &Client, domain: &str, token: &CardToken) -> Result<TokenInfo, ClientError> {
     let params = RequestParams::tokens(key(domain), "", Call::Show { token: token.clone() });
-    Ok(client.token(&client.seal(params).unwrap()).await?.0)
+    Ok(client.token(&client.sign_intent(params).unwrap()).await?.0)
 }
 
 /// Suspends or resumes a card token, and returns its new state.
 pub async fn set_suspended(client: &Client, domain: &str, token: &CardToken, on: bool) -> Result<String, ClientError> {
     let token = token.clone();
     let call = if on { Call::Suspend { token } } else { Call::Resume { token } };
-    let intent = client.seal(RequestParams::tokens(key(domain), "", call)).unwrap();
+    let intent = client.sign_intent(RequestParams::tokens(key(domain), "", call)).unwrap();
     let done = if on { client.suspend_token(&intent).await } else { client.resume_token(&intent).await };
     Ok(done?.0)
 }
 
 pub async fn delete(client: &Client, domain: &str, token: &CardToken) -> Result<Deleted, ClientError> {
     let params = RequestParams::tokens(key(domain), "", Call::Delete { token: token.clone() });
-    client.delete_token(&client.seal(params).unwrap(), None).await
+    client.delete_token(&client.sign_intent(params).unwrap(), None).await
 }
 
 pub async fn delete_subject(client: &Client, domain: &str, subject: &str) -> Result<Deleted, ClientError> {
-    let id = client.draw_request_id().unwrap();
+    let id = client.new_request_id().unwrap();
     let subject = BoundCard::of_subject(client.profile(), id, Subject::parse(subject).unwrap()).unwrap();
     let params =
         RequestParams::tokens(key(domain), "", Call::DeleteSubject { subject: subject.commitment() }).request_id(id);
-    client.delete_token(&client.seal(params).unwrap(), Some(&subject)).await
+    client.delete_token(&client.sign_intent(params).unwrap(), Some(&subject)).await
 }
 
 /// The n-th test card number. The numbers span many issuers, because the enumeration guard allows only a few queries
@@ -145,7 +145,7 @@ pub fn row(card: &str) -> CardRow {
 pub async fn tokenize_many(client: &Client, domain: &str, cards: &[String]) -> Vec<CardToken> {
     let call = Call::TokenizeMany { rows_max: 100_000, import: None };
     let mut stream =
-        client.tokenize_many(&client.seal(RequestParams::tokens(key(domain), "", call)).unwrap()).await.unwrap();
+        client.tokenize_many(&client.sign_intent(RequestParams::tokens(key(domain), "", call)).unwrap()).await.unwrap();
     let mut tokens = Vec::new();
     for chunk in cards.chunks(200) {
         stream.send(chunk.iter().map(|card| row(card)).collect()).await.unwrap();

@@ -105,7 +105,7 @@ pub async fn create_fixtures(client: &Client) -> Fixtures {
         create_domain(client, &spec(name, storage_mode)).await.unwrap();
         cards.push((name.to_owned(), tokenize(client, name, CANARY).await.unwrap().token));
     }
-    let intent = client.seal(message_params("the first")).unwrap();
+    let intent = client.sign_intent(message_params("the first")).unwrap();
     client.sign(&intent).await.unwrap();
     Fixtures { hot, fast, tap, board, jwt, wrapped, cards, request: intent.request_id().to_string() }
 }

@@ -56,13 +56,13 @@ pub async fn create_hot(client: &Client) -> Vec<u8> {
 /// Creates a 2-of-3 threshold key.
 pub async fn create(client: &Client, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3).unwrap(), purpose };
-    let intent = client.seal(RequestParams::create_key(key(name), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_key(key(name), spec)).unwrap();
     client.create_key(&intent).await.unwrap().key.public_key
 }
 
 /// Creates a key in the HSM of a node, by asking `client`.
 pub async fn create_hsm(client: &Client, name: &str, spec: &HsmKeySpec) -> Result<PublicKey, ClientError> {
-    let intent = client.seal(RequestParams::create_hsm_key(key(name), spec)).unwrap();
+    let intent = client.sign_intent(RequestParams::create_hsm_key(key(name), spec)).unwrap();
     let created = client.create_key(&intent).await?.key;
     let KeyBacking::Hsm { public_key, home } = created.backing else { panic!("not in an HSM") };
     assert_eq!((home, created.state.as_str()), (spec.home.clone(), "active"));
@@ -75,7 +75,7 @@ pub fn in_hsm_of(node: usize, scheme: HsmScheme, purpose: Purpose) -> HsmKeySpec
 }
 
 pub async fn sign(client: &Client, params: RequestParams) -> Result<Signed, ClientError> {
-    client.sign(&client.seal(params).unwrap()).await
+    client.sign(&client.sign_intent(params).unwrap()).await
 }
 
 /// The reason of a refusal; anything else fails the test.

@@ -23,12 +23,12 @@ pub fn ledger() -> EncryptionContext {
 
 /// Makes a KEK in the HSM of a node, by asking `client`.
 pub async fn create_kek(client: &Client, name: &str, node: usize) -> Result<KekInfo, ClientError> {
-    let intent = client.seal(RequestParams::create_kek(key(name), home(node))).unwrap();
+    let intent = client.sign_intent(RequestParams::create_kek(key(name), home(node))).unwrap();
     Ok(client.create_kek(&intent).await?.kek)
 }
 
 pub async fn change(client: &Client, name: &str, change: KekChange) -> Result<ChangedKek, ClientError> {
-    client.change_kek(&client.seal(RequestParams::change_kek(key(name), change)).unwrap()).await
+    client.change_kek(&client.sign_intent(RequestParams::change_kek(key(name), change)).unwrap()).await
 }
 
 /// Returns a wrap request and the plaintext bound to it.
@@ -38,8 +38,8 @@ pub fn wrap_request(client: &Client, name: &str, id: RequestId, bytes: &[u8]) ->
 }
 
 pub async fn wrap(client: &Client, name: &str, bytes: &[u8]) -> Result<Wrapped, ClientError> {
-    let (params, plain) = wrap_request(client, name, client.draw_request_id().unwrap(), bytes);
-    client.wrap(&client.seal(params).unwrap(), &plain).await
+    let (params, plain) = wrap_request(client, name, client.new_request_id().unwrap(), bytes);
+    client.wrap(&client.sign_intent(params).unwrap(), &plain).await
 }
 
 pub async fn generate_data_key(
@@ -49,7 +49,7 @@ pub async fn generate_data_key(
     plaintext: bool,
 ) -> Result<DataKey, ClientError> {
     let params = RequestParams::generate_data_key(key(name), ledger(), bytes, plaintext);
-    client.generate_data_key(&client.seal(params).unwrap()).await
+    client.generate_data_key(&client.sign_intent(params).unwrap()).await
 }
 
 pub async fn unwrap_with(
@@ -58,7 +58,7 @@ pub async fn unwrap_with(
     context: EncryptionContext,
     blob: &[u8],
 ) -> Result<Unwrapped, ClientError> {
-    client.unwrap(&client.seal(RequestParams::unwrap(key(name), context, blob)).unwrap(), blob).await
+    client.unwrap(&client.sign_intent(RequestParams::unwrap(key(name), context, blob)).unwrap(), blob).await
 }
 
 /// Unwraps a blob and returns the plaintext.
@@ -68,7 +68,7 @@ pub async fn unwrap_blob(client: &Client, name: &str, blob: &[u8]) -> Vec<u8> {
 
 pub async fn rewrap(client: &Client, name: &str, blob: &[u8], to: Option<u32>) -> Result<Wrapped, ClientError> {
     let params = RequestParams::rewrap(key(name), ledger(), blob, to.map(KekNumber));
-    client.rewrap(&client.seal(params).unwrap(), blob).await
+    client.rewrap(&client.sign_intent(params).unwrap(), blob).await
 }
 
 /// Reduces an unwrap result to an error or plain bytes, which tests can compare.

@@ -43,7 +43,10 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Tes
     let nodes = [0, 1, JOINER].map(|i| NodeName::parse(&cluster.nodes[i].name).unwrap());
     let params = ShareChangeParams { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: nodes.into() } };
     let client = cluster.at(0);
-    client.change_shares(&client.seal(RequestParams::change_shares(key("fast"), &params)).unwrap()).await.unwrap();
+    client
+        .change_shares(&client.sign_intent(RequestParams::change_shares(key("fast"), &params)).unwrap())
+        .await
+        .unwrap();
     // Wait for the request IDs to be copied, as the manual requires before a former holder is stopped. One of the other
     // two former holders has already left the roster.
     for i in [0, 1, JOINER] {

@@ -41,7 +41,7 @@ async fn pay_until_limit(client: Client, progress: &Progress) -> Vec<(SignedInte
     let mut paid = Vec::new();
     for nonce in 0..=LIMIT as u64 {
         wait_until("the next fault", async || nonce < progress.payments_allowed.load(SeqCst)).await;
-        let intent = client.seal(pay(nonce, 1)).unwrap();
+        let intent = client.sign_intent(pay(nonce, 1)).unwrap();
         let outcome = wait_for("an answer", async || match client.sign(&intent).await {
             Ok(signed) => Some(Some(signed)),
             Err(error) if error.refused().is_some_and(|r| r.reason == Reason::VelocityLimit) => Some(None),

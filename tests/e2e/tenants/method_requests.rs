@@ -62,7 +62,7 @@ impl Objects {
 pub async fn create_objects(client: &Client) -> Objects {
     let shares =
         KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 2).unwrap(), purpose: Purpose::Message };
-    client.create_key(&client.seal(RequestParams::create_key(key("acme-fast"), shares)).unwrap()).await.unwrap();
+    client.create_key(&client.sign_intent(RequestParams::create_key(key("acme-fast"), shares)).unwrap()).await.unwrap();
     let message = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
     for name in ["acme-jwt", "acme-ice", "board"] {
         create_hsm(client, name, &message).await.unwrap();
@@ -72,7 +72,7 @@ pub async fn create_objects(client: &Client) -> Objects {
     create_domain(client, &spec("acme-cards", hybrid())).await.unwrap();
     let token = tokenize(client, "acme-cards", CANARY).await.unwrap().token;
     reveal(client, "acme-cards", &token).await.unwrap();
-    let signed = client.seal(RequestParams::sign_message(key("acme-jwt"), b"login".to_vec())).unwrap();
+    let signed = client.sign_intent(RequestParams::sign_message(key("acme-jwt"), b"login".to_vec())).unwrap();
     client.sign(&signed).await.unwrap();
     let waits = submit_pending(client, approvers::board_message("waits")).await.request_id();
     Objects {
@@ -91,7 +91,7 @@ pub async fn create_objects(client: &Client) -> Objects {
 
 impl Caller {
     fn sign_intent(&self, params: RequestParams) -> SignedIntent {
-        self.client.seal(params).unwrap()
+        self.client.sign_intent(params).unwrap()
     }
 
     /// Encodes a request that holds only an intent, which is the first field of all such messages.
@@ -309,7 +309,7 @@ impl Caller {
             cluster: ClusterId::parse(CLUSTER).unwrap(),
             tenant: profile.tenant.clone(),
             client: profile.client.clone(),
-            request_id: self.client.draw_request_id().unwrap(),
+            request_id: self.client.new_request_id().unwrap(),
             intent_digest: Digest([5; 32]),
             key: key(name),
             action: Action::Sign,

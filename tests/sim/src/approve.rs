@@ -1,7 +1,7 @@
-//! Simulates requests that are pending approval, as in `apps/node/src/approval.rs` and `approval/gossip.rs`. The node
-//! that the client called stores the request as pending and announces it to the others, in packets that may be lost.
-//! Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them. The
-//! node that the client called signs once there are enough approvals.
+//! Simulates requests that are pending approval, as in `apps/node/src/pipeline/approval.rs` and `approval/gossip.rs`.
+//! The node that the client called stores the request as pending and announces it to the others, in packets that may be
+//! lost. Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them.
+//! The node that the client called signs once there are enough approvals.
 
 use crate::cluster::{Cluster, Interruption};
 use crate::decisions::request_key;

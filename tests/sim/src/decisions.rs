@@ -1,5 +1,5 @@
-//! Logs received intents and the decisions about them. Unlike `apps/node/src/request/decisions.rs` it logs repeated
-//! decisions too, and no summary or usage.
+//! Logs received intents and the decisions about them. Unlike `apps/node/src/pipeline/request/decisions.rs` it logs
+//! repeated decisions too, and no summary or usage.
 
 use crate::cluster::{Cluster, Interruption};
 use crate::journal::RequestKey;

@@ -1,5 +1,5 @@
-//! Simulates freezes, as in `apps/node/src/freeze.rs` and `freeze/gossip.rs`. One node imposes a freeze and gossips it
-//! to the others, in packets that may be lost. Lifting it takes a majority.
+//! Simulates freezes, as in `apps/node/src/features/freeze.rs` and `freeze/gossip.rs`. One node imposes a freeze and
+//! gossips it to the others, in packets that may be lost. Lifting it takes a majority.
 
 use crate::cluster::{Cluster, Interruption};
 use crate::decisions::request_key;

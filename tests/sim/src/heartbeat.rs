@@ -1,5 +1,5 @@
 //! Simulates heartbeats, in runs that enable them. Nodes record each other's starts and audit logs, and fence a
-//! restored node, as in `apps/node/src/peers.rs`.
+//! restored node, as in `apps/node/src/features/heartbeat.rs`.
 
 use crate::cluster::Cluster;
 use crate::journal::Journal;

@@ -107,7 +107,7 @@ fn encode(intents: &[SignedIntent]) -> String {
 }
 
 fn intents_match(stored: &[SignedIntent], requests: &[RequestParams]) -> bool {
-    stored.len() == requests.len() && requests.iter().zip(stored).all(|(params, intent)| params.is_asked_by(intent))
+    stored.len() == requests.len() && requests.iter().zip(stored).all(|(params, intent)| params.matches_intent(intent))
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ fn is_current_version(kek: &KekInfo, version: &KekVersionInfo) -> bool {
 
 async fn replicate_version(client: &Client, kek: &KekInfo, version: &KekVersionInfo) -> Outcome {
     let params = RequestParams::change_kek(kek.name.clone(), KekChange::Replicate(version.number)).note("replicate");
-    let changed = match client.seal(params) {
+    let changed = match client.sign_intent(params) {
         Ok(intent) => client.change_kek(&intent).await,
         Err(error) => Err(error),
     };

@@ -51,7 +51,7 @@ impl RetirementArgs {
         };
         let params = valid_for.into_iter().fold(params, RequestParams::valid_for).note(&note);
         if dry_run {
-            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(params)?, None).await?;
+            let (exit, lines, evaluation) = simulate_intent(client, &client.sign_intent(params)?, None).await?;
             let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": evaluation });
             return Ok(CommandOutput::with_exit(
                 exit,

@@ -70,7 +70,7 @@ impl Shares {
         let params = RequestParams::change_shares(self.name, &plan.params).note(&self.note);
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
         if self.dry_run {
-            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(params)?, None).await?;
+            let (exit, lines, evaluation) = simulate_intent(client, &client.sign_intent(params)?, None).await?;
             let text = format!("{}\n{}\nDry run: nothing was changed.", plan.text(), lines.join("\n"));
             return Ok(CommandOutput::with_exit(
                 exit,

@@ -139,7 +139,7 @@ impl Seal {
         let plaintext: SecretBytes = text::plaintext(&input)?;
         let id = match common.request_id {
             Some(id) => id,
-            None => client.draw_request_id()?,
+            None => client.new_request_id()?,
         };
         let plain = BoundPlaintext::new(client.profile(), id, plaintext)?;
         let params =

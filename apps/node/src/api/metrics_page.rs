@@ -16,7 +16,7 @@ use axum::routing::any;
 use http::{Method, StatusCode, header};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::HsmStatus;
+use tally_ports::hsm::HsmStatus;
 use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::hsm::Hsm;
+use tally_ports::hsm::Hsm;
 use tally_replica::{Follower, Replica, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_hsm_adapter::{HsmPair, PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role};
+use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 
 /// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
 ///

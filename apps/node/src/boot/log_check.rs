@@ -15,7 +15,7 @@ use tally_audit::merkle::{Frontier, Subtree, leaf_hash};
 use tally_audit::{Event, EventBody};
 use tally_domain::Digest;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::store::{Store, StoreError};
+use tally_ports::store::{Store, StoreError};
 
 /// Maximum entries verified before the node serves: about one second of reading, or 50,000 requests.
 const STARTUP_ENTRIES_MAX: u64 = 1 << 18;

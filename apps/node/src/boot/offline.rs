@@ -8,8 +8,8 @@ use crate::state::disk;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use tally_audit::{Event, EventBody};
-use tally_domain::ports::store::{Store as _, Write, WriteBatch};
 use tally_domain::{KeyName, NodeName};
+use tally_ports::store::{Store as _, Write, WriteBatch};
 use tally_signer::fence::{self, PeerRecord};
 use tally_store::SqliteStore;
 

@@ -15,8 +15,8 @@ use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
 use tally_domain::Digest;
-use tally_domain::ports::hsm::{Hsm, SealingKeyId};
 use tally_medium::BackupDir;
+use tally_ports::hsm::{Hsm, SealingKeyId};
 use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 
 /// The file in the data directory that holds the restore request's private key, encrypted by the HSM.

@@ -33,7 +33,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::WriteBatch;
+use tally_ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;

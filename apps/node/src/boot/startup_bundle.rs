@@ -9,9 +9,9 @@ use anyhow::{Context as _, bail};
 use std::io::Read as _;
 use tally_domain::Digest;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleRow, BundleWrite, Store, Write};
 use tally_domain::roster::RosterNode;
 use tally_policy::{Bundle, SignedBundle, Trust};
+use tally_ports::store::{BundleRow, BundleWrite, Store, Write};
 
 /// The bundle, and the write that records it at the node's first start.
 pub struct StartupBundle {

@@ -6,7 +6,7 @@ use crate::features::events::settings::{read_secret, tls_with_ca};
 use anyhow::Context as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
-use tally_domain::ports::hsm::{Hsm, SealingKeyId};
+use tally_ports::hsm::{Hsm, SealingKeyId};
 use tally_replica::{
     Database, Durability, Follower, JournalKey, Ownership, Replica, ReplicaError, SNAPSHOT_AFTER_BYTES, Settings,
 };

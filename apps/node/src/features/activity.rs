@@ -19,9 +19,9 @@ use tally_activity::{ActivityError, Index, Language, LogRoot, Period, Report, Sc
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
-use tally_domain::ports::store::{RequestState, WriteBatch};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, Edition, Reason, Refusal};
+use tally_ports::store::{RequestState, WriteBatch};
 use tally_tokenization::plaintext::contains_pan;
 use tokio::sync::Semaphore;
 

@@ -20,9 +20,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tally_audit::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::BareShare;
+use tally_ports::store::WriteBatch;
 use tally_recovery::{Backup, Draft, Kind, share};
 use tokio::time::Instant;
 

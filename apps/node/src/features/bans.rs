@@ -8,8 +8,8 @@ use crate::state::disk::commit;
 use state::Bans;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::{BanRow, Write};
 use tally_domain::{Digest, KeyName, NodeName};
+use tally_ports::store::{BanRow, Write};
 use tally_proto::v1;
 use tally_signer::session::ban_batch;
 

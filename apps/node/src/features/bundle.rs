@@ -22,9 +22,9 @@ use crate::state::extends;
 use state::{AnnouncedState, Proposals};
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleRow, VetoRow};
 use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle, Trust};
+use tally_ports::store::{BundleRow, VetoRow};
 
 /// Maximum size of a signed bundle. It fits into one audit log entry, and allows several lists of 10,000 entries.
 pub const BUNDLE_MAX_BYTES: usize = 960 * 1024;

@@ -26,9 +26,9 @@ use std::sync::atomic::Ordering;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{PeerHead, Write, WriteBatch};
 use tally_domain::restored::Start;
 use tally_domain::{Edition, NodeName, Reason, Refusal, UnixMillis};
+use tally_ports::store::{PeerHead, Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
 

@@ -17,11 +17,11 @@ use crate::state::{Core, extends};
 use state::HsmBackups;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::hsm_backup::BackupWrite;
-use tally_domain::ports::store::tokens::Vault;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{KeyName, Reason, Refusal};
+use tally_ports::hsm::KekId;
+use tally_ports::store::hsm_backup::BackupWrite;
+use tally_ports::store::tokens::Vault;
+use tally_ports::store::{Write, WriteBatch};
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second limit of a card
 /// call.

@@ -24,9 +24,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::HsmError;
 use tally_domain::share::ShareState;
 use tally_domain::{Epoch, KeyName, NodeName, Refusal};
+use tally_ports::hsm::HsmError;
 use tally_proto::v1;
 
 /// Shares on one page: with names of 64 bytes they take a third of the largest message between nodes.

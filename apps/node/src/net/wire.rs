@@ -11,11 +11,11 @@ use tally_domain::activation::BundleCertificate;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, Signature};
 use tally_domain::key::KeyCertificate;
-use tally_domain::ports::hsm::{HsmStatus, Latency};
-use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::spki::ethereum_signature;
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Action, Reason, Refusal, RequestId, Tenant};
+use tally_ports::hsm::{HsmStatus, Latency};
+use tally_ports::store::{RequestRow, RequestState};
 use tally_proto::v1;
 pub use tally_signer::host::SessionKey;
 

@@ -7,8 +7,8 @@ use crate::pipeline::request::decisions;
 use crate::pipeline::state::inflight::Guard;
 use crate::state::disk::commit;
 use std::sync::Arc;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::WriteBatch;
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
 

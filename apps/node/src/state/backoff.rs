@@ -1,12 +1,12 @@
 //! Exponential backoff: how long to wait before trying something again that has failed.
 
 use std::time::{Duration, Instant};
+use tally_domain::backoff::ExponentialBackoff;
 
-/// First wait: one round of housekeeping, so that the next round tries again what has failed once.
-const WAIT_FIRST: Duration = Duration::from_secs(2);
-
-/// Maximum wait. It is short enough for an operator who has repaired an HSM, and long enough to keep the log readable.
-const WAIT_MAX: Duration = Duration::from_secs(5 * 60);
+/// The first delay is one round of housekeeping. The maximum is short enough for an operator who has repaired an HSM,
+/// and long enough to keep the log readable.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff { initial: Duration::from_secs(2), max: Duration::from_secs(5 * 60) };
 
 /// Whether an operation works, and when to try it again if it does not.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl Backoff {
     /// Records a failure. Returns `true` if the previous attempt succeeded or failed for a different reason.
     pub fn record_failure(&mut self, reason: &str, now: Instant) -> bool {
         let before = self.failing.take();
-        let wait = before.as_ref().map_or(WAIT_FIRST, |failing| failing.wait.saturating_mul(2).min(WAIT_MAX));
+        let wait = before.as_ref().map_or(BACKOFF.initial, |failing| BACKOFF.after(failing.wait));
         let is_new = before.is_none_or(|failing| failing.reason != reason);
         self.failing = Some(FailureState { reason: reason.into(), wait, next: now + wait });
         is_new
@@ -55,14 +55,14 @@ mod tests {
             if backoff.is_due(now) {
                 tries += 1;
                 reported += u32::from(backoff.record_failure("away", now));
-                assert!(!backoff.is_due(now) && backoff.is_due(now + WAIT_MAX));
+                assert!(!backoff.is_due(now) && backoff.is_due(now + BACKOFF.max));
             }
-            now += WAIT_FIRST;
+            now += BACKOFF.initial;
         }
         // The 8 waits of 2, 4, .. 256 s total 510 s. The rest of the hour passes in waits of five minutes.
         assert_eq!((tries, reported), (19, 1));
         assert!(backoff.record_failure("another reason", now), "another reason is news");
         assert!(backoff.record_success() && !backoff.record_success());
-        assert!(backoff.is_due(now) && backoff.record_failure("away", now) && backoff.is_due(now + WAIT_FIRST));
+        assert!(backoff.is_due(now) && backoff.record_failure("away", now) && backoff.is_due(now + BACKOFF.initial));
     }
 }

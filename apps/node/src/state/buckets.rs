@@ -5,9 +5,9 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_domain::reservation::{BucketLedger, Claimant, Reservations};
 use tally_domain::{BucketId, Charge, UnixMillis};
+use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_signer::reservations::FreeBudget;
 
 /// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.

@@ -10,9 +10,9 @@ use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_audit::merkle::leaf_hash;
-use tally_domain::ports::store::{Store, StoreError, Write, WriteBatch};
 use tally_domain::restored::LastLogEntry;
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 
 /// The reason a write batch was not committed.
 #[derive(Debug)]

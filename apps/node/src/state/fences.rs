@@ -7,10 +7,10 @@ use prost::Message as _;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{Store, StoreError, Write};
 use tally_domain::restored::LastLogEntry;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
+use tally_ports::store::{Store, StoreError, Write};
 use tally_signer::fence::{self, PeerRecord, SignedState};
 
 /// The rollback detection state for one peer.

@@ -5,8 +5,8 @@ use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::Unfreeze;
-use tally_domain::ports::store::{FreezeState, Store};
 use tally_domain::{Freeze, KeyName, NodeName, Reason, Refusal};
+use tally_ports::store::{FreezeState, Store};
 use tally_signer::freeze::{Freezes as Ledger, SignedFreeze};
 
 /// An in-memory copy of the stored freezes.

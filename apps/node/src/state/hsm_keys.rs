@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::Store;
 use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Reason, Refusal, Tenant};
+use tally_ports::store::Store;
 
 /// A key in an HSM as this node knows it.
 #[derive(Debug, Clone)]

@@ -6,10 +6,10 @@ use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
-use tally_domain::ports::store::Store;
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, SecretBytes};
 use tally_mpc::{BareShare, KeyShare};
+use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
+use tally_ports::store::Store;
 use tally_signer::shares::check_epoch;
 
 /// A key as this node holds it.

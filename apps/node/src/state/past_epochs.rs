@@ -4,8 +4,8 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{EpochRow, Store};
 use tally_domain::{KeyName, Refusal, RequestId};
+use tally_ports::store::{EpochRow, Store};
 
 /// The cache, by key.
 #[derive(Default)]

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::end::{RetirementCertificate, RetirementState, RetirementVote};
-use tally_domain::ports::store::Store;
 use tally_domain::{Digest, KeyName, Reason, Refusal};
+use tally_ports::store::Store;
 
 /// The latest certified retirement or destruction of a key.
 #[derive(Clone)]

@@ -2,8 +2,8 @@
 //! check only makes calls fail earlier.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::{Store, StoreError};
 
 /// The status of this machine's state sync.
 pub struct StateSyncStatus {

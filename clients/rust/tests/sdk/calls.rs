@@ -13,7 +13,7 @@ fn client(files: &Files, endpoints: &[String]) -> Client {
 }
 
 fn intent(client: &Client) -> SignedIntent {
-    client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap()
+    client.sign_intent(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap()
 }
 
 fn refusing(refusals: impl IntoIterator<Item = (Code, Reason)>) -> Script {

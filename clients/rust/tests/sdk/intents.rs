@@ -159,10 +159,10 @@ fn stored_intent_is_byte_identical_and_only_own_intents_are_loaded() {
         assert_eq!(SignedIntent::from_bytes(&sealed.to_bytes(), &profile).unwrap(), sealed);
         assert!(SignedIntent::from_bytes(&sealed.to_bytes(), &other).is_err());
         assert!(SignedIntent::from_bytes(&sealed.to_bytes()[1..], &profile).is_err());
-        assert!(params.is_asked_by(&sealed));
-        assert!(params.clone().request_id(sealed.request_id()).is_asked_by(&sealed));
-        assert!(!params.clone().request_id(RequestId([9; 16])).is_asked_by(&sealed));
-        assert!(!params.clone().note("another").is_asked_by(&sealed));
-        assert!(!params.path(DerivationPath::parse("m/1").unwrap()).is_asked_by(&sealed));
+        assert!(params.matches_intent(&sealed));
+        assert!(params.clone().request_id(sealed.request_id()).matches_intent(&sealed));
+        assert!(!params.clone().request_id(RequestId([9; 16])).matches_intent(&sealed));
+        assert!(!params.clone().note("another").matches_intent(&sealed));
+        assert!(!params.path(DerivationPath::parse("m/1").unwrap()).matches_intent(&sealed));
     }
 }

@@ -36,7 +36,8 @@ async fn an_unknown_reason_is_reported_as_its_category_with_the_exact_word() {
     {
         let (denying, next) = (refusing(Code::PermissionDenied, Reason::PolicyDenied, sent), Script::default());
         let client = client(&files, &[&denying, &next]).await;
-        let error = client.sign(&client.seal(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap_err();
+        let error =
+            client.sign(&client.sign_intent(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap_err();
         let refused = error.refused().unwrap();
         assert_eq!((refused.reason, refused.exact_reason()), (Reason::PolicyDenied, reported));
         assert_eq!(error.to_string(), format!("{reported}: {}", Reason::PolicyDenied.sentence()));
@@ -50,7 +51,7 @@ async fn an_unknown_reason_in_a_transient_category_is_retried_at_the_next_node()
     let files = Files::new(&[]);
     let (unavailable, next) = (refusing(Code::Unavailable, Reason::Hsm, Some("HSM_WARMING_UP")), Script::default());
     let client = client(&files, &[&unavailable, &next]).await;
-    client.sign(&client.seal(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap();
+    client.sign(&client.sign_intent(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap();
     assert_eq!((unavailable.seen.lock().unwrap().len(), next.seen.lock().unwrap().len()), (1, 1));
 }
 
@@ -79,7 +80,7 @@ fn a_stored_intent_keeps_its_exact_action() {
     let stored = params("later").seal(&profile).unwrap().to_bytes();
     let sealed = SignedIntent::from_bytes(&stored, &profile).unwrap();
     assert_eq!((sealed.intent().action, sealed.intent().exact_action().as_str()), (Action::Reveal, "later"));
-    assert!(params("later").is_asked_by(&sealed) && !params("other").is_asked_by(&sealed));
+    assert!(params("later").matches_intent(&sealed) && !params("other").is_asked_by(&sealed));
 }
 
 #[tokio::test]

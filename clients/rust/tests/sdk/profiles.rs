@@ -69,7 +69,7 @@ async fn approver_only_profile_needs_no_intent_key_and_cannot_submit_requests() 
     files.write("profile.toml", &text.replace("intent_key = \"intent.key\"\n", ""), 0o644);
     let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
     let error =
-        client.seal(RequestParams::sign_message(KeyName::parse("hot").unwrap(), b"hello".to_vec())).unwrap_err();
+        client.sign_intent(RequestParams::sign_message(KeyName::parse("hot").unwrap(), b"hello".to_vec())).unwrap_err();
     assert!(matches!(error, ClientError::Order { field: "profile", .. }), "{error:?}");
     assert!(error.to_string().contains("intent_key"));
 }

@@ -83,8 +83,9 @@ async fn calls_match_the_test_vectors() {
         }
         files.profile(&endpoints);
         let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
-        let intent =
-            client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
+        let intent = client
+            .sign_intent(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec()))
+            .unwrap();
         let outcome = match client.sign(&intent).await {
             Ok(_) => "signed".into(),
             Err(error) => {

@@ -52,7 +52,7 @@ impl Token {
             measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
                 async move {
-                    let id = c.draw_request_id()?;
+                    let id = c.new_request_id()?;
                     let card = BoundCard::new(c.profile(), id, synthetic_pan(start.wrapping_add(number)), None)?;
                     let call = Call::Tokenize { card: card.commitment() };
                     let params = RequestParams::tokens((*domain).clone(), "", call).request_id(id);
@@ -99,7 +99,7 @@ impl Token {
         let progress = Progress::start("measuring", Some(end));
         let call = Call::TokenizeMany { rows_max: 10_000_000, import: None };
         let mut stream =
-            client.tokenize_many(&client.seal(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
+            client.tokenize_many(&client.sign_intent(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
         let (start_time, mut tokens, mut in_flight): (_, Vec<TokenText>, _) = (Instant::now(), Vec::new(), 0);
         let mut refused = 0_u64;
         loop {
@@ -153,7 +153,8 @@ async fn measure_reveals(
 ) -> anyhow::Result<f64> {
     let rows_max = u32::try_from(tokens.len()).unwrap_or(u32::MAX).max(1);
     let call = Call::RevealMany { rows_max, form: Form::Full };
-    let mut stream = client.reveal_many(&client.seal(RequestParams::tokens(domain.clone(), purpose, call))?).await?;
+    let mut stream =
+        client.reveal_many(&client.sign_intent(RequestParams::tokens(domain.clone(), purpose, call))?).await?;
     let (start_time, mut count, mut in_flight) = (Instant::now(), 0_u64, 0);
     let mut chunks = tokens.chunks(MESSAGE_ROWS_MAX);
     loop {

@@ -33,7 +33,7 @@ impl Wrap {
             measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let target = Arc::clone(&target);
                 async move {
-                    let id = c.draw_request_id()?;
+                    let id = c.new_request_id()?;
                     let plain = BoundPlaintext::new(c.profile(), id, sample_plaintext(number, bytes))?;
                     let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain).request_id(id);
                     c.wrap(&c.seal(params)?, &plain).await.map(|_| ())

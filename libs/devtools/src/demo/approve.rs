@@ -26,7 +26,7 @@ pub async fn run(tour: &Tour) -> StepReport {
         let payload = sign::usdc_transfer(nonce, whole)?;
         Ok(RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))
     };
-    let large = client.seal(params(20, 2_500)?)?;
+    let large = client.sign_intent(params(20, 2_500)?)?;
     let id = large.request_id();
     let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", expect_pending(client, &large).await?)];
     let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
@@ -46,7 +46,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     lines.extend(sign::verify_permitted(tour, "bob approves, and the nodes sign without the client", &large, &signed)?);
     ensure!(client.sign(&large).await? == signed, "the client is given another signature");
 
-    let other = client.seal(params(21, 2_600)?)?;
+    let other = client.sign_intent(params(21, 2_600)?)?;
     expect_pending(client, &other).await?;
     decide(client, other.request_id(), &approver_key(tour, "bob"), Verdict::Reject).await?;
     for node in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {

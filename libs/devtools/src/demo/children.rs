@@ -42,7 +42,7 @@ async fn sign_with_child(
 ) -> anyhow::Result<String> {
     ensure!(client.derive(key, path).await?.public_key == child, "the node derives another key at {path}");
     let params = RequestParams::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());
-    let intent = client.seal(params)?;
+    let intent = client.sign_intent(params)?;
     let signed = client.sign(&intent).await?;
     ensure!(signed.public_key == child, "the public key in the response is not the child key");
     crosscheck::verify(intent.intent(), &signed)?;

@@ -15,7 +15,7 @@ pub async fn leave_pending(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let params = RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(22, 1_200)?);
     let intent =
-        client.seal(params.valid_for(APPROVAL_TIME_MAX_MS / 2).note("Invoice 2026-117, servers in December"))?;
+        client.sign_intent(params.valid_for(APPROVAL_TIME_MAX_MS / 2).note("Invoice 2026-117, servers in December"))?;
     approve::expect_pending(client, &intent).await?;
     decide(client, intent.request_id(), &approve::approver_key(tour, "bob"), Verdict::Approve).await?;
     let console_url = first_url(&tour.dir).context("node-1 has no console")?;

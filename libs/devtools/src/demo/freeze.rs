@@ -11,12 +11,12 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
     let at_another = client.pinned(1).context("there is no second node")?;
-    let frozen = at_another.freeze(&client.seal(RequestParams::freeze(&scope)?.note("demo"))?).await?;
+    let frozen = at_another.freeze(&client.sign_intent(RequestParams::freeze(&scope)?.note("demo"))?).await?;
     let by = &frozen.freeze.name.by;
     ensure!(frozen.told.waiting.is_empty(), "{:?} have not acknowledged the freeze", frozen.told.waiting);
 
     let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(9, 10)?);
-    let intent = client.seal(params)?;
+    let intent = client.sign_intent(params)?;
     let refused = match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => refused,
         Err(other) => return Err(other).context("expected FROZEN"),
@@ -33,7 +33,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     sign::message(tour).await?;
 
     let lifts = client.with_duplicates(&frozen.freeze).await?;
-    let lifted = client.unfreeze(&client.seal(RequestParams::unfreeze(&scope, lifts)?.note("demo"))?).await?;
+    let lifted = client.unfreeze(&client.sign_intent(RequestParams::unfreeze(&scope, lifts)?.note("demo"))?).await?;
     ensure!(lifted.signers >= 2, "{} nodes lifted it", lifted.signers);
     lines.push(format!("lifted by the votes of {} nodes", lifted.signers));
     let signed = client.sign(&intent).await?;

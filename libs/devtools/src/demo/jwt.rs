@@ -19,7 +19,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let home = client.node().await?.node;
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home };
-    let intent = client.seal(RequestParams::create_hsm_key(KeyName::parse("jwt")?, &spec).note("demo"))?;
+    let intent = client.sign_intent(RequestParams::create_hsm_key(KeyName::parse("jwt")?, &spec).note("demo"))?;
     let created = client.create_key(&intent).await?;
     let key = created.key;
     let KeyBacking::Hsm { home, .. } = &key.backing else { bail!("no key in an HSM was made") };
@@ -30,7 +30,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let claims = json!({ "iss": "tally-demo", "sub": "invoice-7", "iat": now, "exp": now + VALID_SECONDS });
     let input = format!("{}.{}", encode_segment(&head), encode_segment(&claims));
     // The other node redirects the client to the home node.
-    let intent = client.seal(RequestParams::sign_message(key.name.clone(), input.clone().into_bytes()))?;
+    let intent = client.sign_intent(RequestParams::sign_message(key.name.clone(), input.clone().into_bytes()))?;
     let signed = client.rotated(1).sign(&intent).await?;
     let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
     ensure!(verify_jwt(&key, &token)? == claims, "the JWT's claims differ from the signed claims");

@@ -59,7 +59,7 @@ pub async fn run(tour: &Tour) -> StepReport {
 
 /// Returns `None` once the request is signed, or the name of the limit that has too little budget left.
 async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Result<Option<String>> {
-    let intent = client.seal(params)?;
+    let intent = client.sign_intent(params)?;
     for _ in 0..TRIES_MAX {
         match client.sign(&intent).await {
             Ok(signed) => {

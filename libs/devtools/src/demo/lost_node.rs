@@ -57,7 +57,8 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
         run(dir, &tallyd, &format!("--config {other}/node.toml --accept-repair hot node-1"))?;
     }
     let params = ShareChangeParams { from: Epoch(1), change: ShareChange::Repair([name].into()) };
-    let repaired = client.change_shares(&client.seal(RequestParams::change_shares(hot.name.clone(), &params))?).await?;
+    let repaired =
+        client.change_shares(&client.sign_intent(RequestParams::change_shares(hot.name.clone(), &params))?).await?;
     wait_for_epoch(&client, &hot.name, repaired.epoch).await?;
     lines.push(format!("both operators agreed, and their nodes repaired its share: epoch {}", repaired.epoch.0));
     lines.push(sign_at_new_node(&lost, &hot).await?);

@@ -26,7 +26,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(1).await?;
     let client = tour.client()?.clone();
     let params = RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
-    let intent = client.seal(params)?;
+    let intent = client.sign_intent(params)?;
     let start_time = Instant::now();
     let refused = match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => refused,
@@ -73,7 +73,7 @@ pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
     lines.extend(sign::message(tour).await?);
     std::fs::rename(&moved_dir, &hsm_dir).context("cannot restore the HSM's files")?;
     let start_time = Instant::now();
-    while client.sign(&client.seal(jwt::sign_params(b"back")?)?).await.is_err() {
+    while client.sign(&client.sign_intent(jwt::sign_params(b"back")?)?).await.is_err() {
         ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the HSM is back, and node-1 does not sign with it");
         tokio::time::sleep(HSM_POLL_INTERVAL).await;
     }
@@ -86,7 +86,7 @@ pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
 async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
     let start_time = Instant::now();
     loop {
-        match client.sign(&client.seal(jwt::sign_params(b"away")?)?).await {
+        match client.sign(&client.sign_intent(jwt::sign_params(b"away")?)?).await {
             Err(ClientError::Refused(refused)) if refused.reason == Reason::Hsm => {
                 return Ok(format!("UNAVAILABLE {} for the key `jwt`", refused.reason.as_str()));
             }

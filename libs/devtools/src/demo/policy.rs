@@ -23,7 +23,7 @@ forbid (principal, action == Action::"sign_message", resource) when { context.me
 pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let large = || anyhow::Ok(RequestParams::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
-    client.sign(&client.seal(large()?)?).await.context("the first bundle should permit a large message")?;
+    client.sign(&client.sign_intent(large()?)?).await.context("the first bundle should permit a large message")?;
 
     let restrictive = next_bundle(tour, client, 2, |policy| policy + FORBID).await?;
     let proposed = client.propose(restrictive).await?.proposal;
@@ -45,7 +45,8 @@ pub async fn run(tour: &Tour) -> StepReport {
         "version 3 relaxes {}: it is time-locked, and a transfer of 5000 is denied as before",
         change.item
     ));
-    let vetoed = client.rotated(2).veto(&client.seal(RequestParams::veto_policy(proposed.name)?.note("demo"))?).await?;
+    let vetoed =
+        client.rotated(2).veto(&client.sign_intent(RequestParams::veto_policy(proposed.name)?.note("demo"))?).await?;
     ensure!(vetoed.proposal.state == "vetoed", "the vetoed bundle is {}", vetoed.proposal.state);
     let by: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();
     lines.push(format!("vetoed by {}, which the others honour", by.join(", ")));
@@ -54,7 +55,7 @@ pub async fn run(tour: &Tour) -> StepReport {
 
 /// Expects a policy denial, and returns the rule that it names.
 async fn expect_denial(client: &Client, params: RequestParams) -> anyhow::Result<String> {
-    match client.sign(&client.seal(params)?).await {
+    match client.sign(&client.sign_intent(params)?).await {
         Err(ClientError::Refused(refused)) if refused.reason == Reason::PolicyDenied => {
             Ok(refused.metadata.get("rule").cloned().unwrap_or_default())
         }

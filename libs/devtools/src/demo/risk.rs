@@ -63,7 +63,7 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
                 verdict: None,
                 expires_at,
             };
-            draft.add_statement(&attestation.sign(&engine).encode_to_vec())?;
+            draft.add_attestation(&attestation.sign(&engine).encode_to_vec())?;
         }
         Ok(draft.seal(client.profile())?)
     };

@@ -17,10 +17,10 @@ const TENTH_OF_ETHER: u128 = 100_000_000_000_000_000;
 pub async fn transfers(tour: &mut Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut lines = Vec::new();
-    let usdc = client.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
+    let usdc = client.sign_intent(RequestParams::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
     let signed = client.sign(&usdc).await?;
     lines.extend(verify_permitted(tour, "250 USDC to a vendor", &usdc, &signed)?);
-    let ether = client.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", ether_transfer(1)?))?;
+    let ether = client.sign_intent(RequestParams::sign_evm(hot.name.clone(), "eip155:1", ether_transfer(1)?))?;
     let ether_signed = client.sign(&ether).await?;
     lines.extend(verify_permitted(tour, "0.1 ETH to a vendor", &ether, &ether_signed)?);
     tour.transfer = Some(SignedTransfer { intent: usdc, signed });
@@ -31,7 +31,7 @@ pub async fn transfers(tour: &mut Tour) -> StepReport {
 pub async fn message(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let text = b"two halves of a tiger".to_vec();
-    let intent = client.seal(RequestParams::sign_message(KeyName::parse("fast")?, text))?;
+    let intent = client.sign_intent(RequestParams::sign_message(KeyName::parse("fast")?, text))?;
     let signed = client.sign(&intent).await?;
     let key = client.key(&KeyName::parse("fast")?).await?;
     ensure!(signed.public_key == key.public_key, "the response has the wrong public key");
@@ -93,7 +93,7 @@ pub async fn expect_same_result(client: &Client, done: &SignedTransfer) -> anyho
 pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>> {
     let client = tour.client()?;
     let payload = usdc_transfer(nonce, 10)?;
-    let intent = client.seal(RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload))?;
+    let intent = client.sign_intent(RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload))?;
     let signed = client.sign(&intent).await?;
     verify_permitted(tour, "10 USDC to a vendor", &intent, &signed)
 }
@@ -159,7 +159,7 @@ async fn refusal(tour: &Tour, payload: Vec<u8>) -> anyhow::Result<Refused> {
 
 /// Sends a request that must be refused, and returns the error.
 async fn expect_refusal(client: &Client, params: RequestParams, id: Option<RequestId>) -> anyhow::Result<Refused> {
-    let intent = client.seal(match id {
+    let intent = client.sign_intent(match id {
         Some(id) => params.request_id(id),
         None => params,
     })?;

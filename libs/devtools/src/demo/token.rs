@@ -27,7 +27,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     lines.push(format!("a card ending in 4242: {}", card_token.as_str()));
     let (id, card) = bind_card(client)?;
     let search = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() }).request_id(id);
-    let found = client.search(&client.seal(search)?, &card).await?;
+    let found = client.search(&client.sign_intent(search)?, &card).await?;
     ensure!(found.tokens == [card_token.clone()], "the card's token was not found");
     let masked = reveal(client, &domain, &card_token, Form::Masked, "support").await?;
     let full = reveal(client, &domain, &card_token, Form::Full, "refund").await?;
@@ -48,7 +48,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     lines.push("the data key was rotated: the card token and the card number are unchanged".into());
 
     let delete = RequestParams::tokens(domain.clone(), "", Call::Delete { token: card_token.clone() });
-    client.delete_token(&client.seal(delete)?, None).await?;
+    client.delete_token(&client.sign_intent(delete)?, None).await?;
     change_domain(client, &domain, DomainChange::Shred).await?;
     let left = wait_for_rotations(client, &domain, true).await?;
     let destroyed = left.keys.iter().filter(|key| key.state == "destroyed").count();
@@ -73,20 +73,21 @@ pub async fn create_domain(client: &Client) -> anyhow::Result<(KeyName, String, 
         life_s: None,
         brands: BTreeSet::new(),
     };
-    let (domain, rule) = client.create_domain(&client.seal(RequestParams::create_domain(&spec)?.note("demo"))?).await?;
+    let (domain, rule) =
+        client.create_domain(&client.sign_intent(RequestParams::create_domain(&spec)?.note("demo"))?).await?;
     ensure!(domain.state == "active", "the domain is {}", domain.state);
     Ok((domain.name, domain.home.to_string(), rule))
 }
 
 fn bind_card(client: &Client) -> anyhow::Result<(tally_domain::RequestId, BoundCard)> {
-    let id = client.draw_request_id()?;
+    let id = client.new_request_id()?;
     Ok((id, BoundCard::new(client.profile(), id, SecretBytes::new(CARD.as_bytes().to_vec()), None)?))
 }
 
 pub async fn tokenize(client: &Client, domain: &KeyName) -> anyhow::Result<CardToken> {
     let (id, card) = bind_card(client)?;
     let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    Ok(client.tokenize(&client.seal(params)?, &card).await?.token)
+    Ok(client.tokenize(&client.sign_intent(params)?, &card).await?.token)
 }
 
 pub async fn reveal(
@@ -97,12 +98,14 @@ pub async fn reveal(
     purpose: &str,
 ) -> Result<String, ClientError> {
     let params = RequestParams::tokens(domain.clone(), purpose, Call::Reveal { token: token.clone(), form });
-    let revealed = client.reveal(&client.seal(params)?).await?;
+    let revealed = client.reveal(&client.sign_intent(params)?).await?;
     Ok(String::from_utf8_lossy(revealed.value.expose()).into_owned())
 }
 
 async fn change_domain(client: &Client, domain: &KeyName, change: DomainChange) -> anyhow::Result<()> {
-    client.change_domain(&client.seal(RequestParams::change_domain(domain.clone(), change).note("demo"))?).await?;
+    client
+        .change_domain(&client.sign_intent(RequestParams::change_domain(domain.clone(), change).note("demo"))?)
+        .await?;
     Ok(())
 }
 

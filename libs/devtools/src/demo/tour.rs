@@ -261,7 +261,7 @@ pub async fn create(
 ) -> anyhow::Result<(KeyInfo, String)> {
     let start_time = Instant::now();
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3)?, purpose };
-    let intent = client.seal(RequestParams::create_key(KeyName::parse(name)?, spec).note("demo"))?;
+    let intent = client.sign_intent(RequestParams::create_key(KeyName::parse(name)?, spec).note("demo"))?;
     let created = client.create_key(&intent).await?;
     let key = created.key;
     let KeyBacking::Threshold { scheme: actual_scheme, threshold, .. } = &key.backing else {

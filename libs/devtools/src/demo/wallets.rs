@@ -19,7 +19,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     let wallet = wallet(&btc, &DerivationPath::default())?;
     let pay = |change| -> anyhow::Result<_> {
         let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
-        Ok(client.seal(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
+        Ok(client.sign_intent(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
     };
     let (honest, stolen) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
     let facts = client.simulate(&honest, None).await?.facts;
@@ -46,7 +46,8 @@ pub async fn solana(tour: &Tour) -> StepReport {
     let (sol, _) = create(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
     let transaction = samples::usdc_transfer(&wallet(&sol, &DerivationPath::default())?, 2_500)?;
     let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
-    let intent = client.seal(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
+    let intent =
+        client.sign_intent(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
     let (id, missing) = (intent.request_id(), expect_pending(client, &intent).await?);
     let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(

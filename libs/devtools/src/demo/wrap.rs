@@ -13,8 +13,9 @@ pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let vault = KeyName::parse("vault")?;
     let home = client.node().await?.node;
-    let created =
-        client.create_kek(&client.seal(RequestParams::create_kek(vault.clone(), home.clone()).note("demo"))?).await?;
+    let created = client
+        .create_kek(&client.sign_intent(RequestParams::create_kek(vault.clone(), home.clone()).note("demo"))?)
+        .await?;
     ensure!(
         created.kek.state == "active" && created.kek.home == home,
         "the KEK is {} at {}",
@@ -24,19 +25,19 @@ pub async fn run(tour: &Tour) -> StepReport {
 
     let params = RequestParams::generate_data_key(vault.clone(), context("7")?, 32, true);
     // The other node redirects the client to the home node.
-    let key = client.rotated(1).generate_data_key(&client.seal(params)?).await?;
+    let key = client.rotated(1).generate_data_key(&client.sign_intent(params)?).await?;
     let Some(plaintext) = &key.plaintext else { bail!("the data key was not shown") };
     let rotated = change_kek(client, &vault, KekChange::Rotate).await?;
     ensure!(rotated == "enabled", "the new version is {rotated}");
     let params = RequestParams::rewrap(vault.clone(), context("7")?, &key.wrapped.blob, None);
-    let rewrapped = client.rewrap(&client.seal(params)?, &key.wrapped.blob).await?;
+    let rewrapped = client.rewrap(&client.sign_intent(params)?, &key.wrapped.blob).await?;
     ensure!(rewrapped.by.version == KekNumber(2), "version {} rewrapped it", rewrapped.by.version);
     let params = RequestParams::unwrap(vault.clone(), context("7")?, &rewrapped.blob);
-    let unwrapped = client.unwrap(&client.seal(params)?, &rewrapped.blob).await?;
+    let unwrapped = client.unwrap(&client.sign_intent(params)?, &rewrapped.blob).await?;
     ensure!(unwrapped.plaintext.expose() == plaintext.expose(), "the unwrapped key differs from the original");
 
     let params = RequestParams::unwrap(vault.clone(), context("8")?, &rewrapped.blob);
-    let wrong = match client.unwrap(&client.seal(params)?, &rewrapped.blob).await {
+    let wrong = match client.unwrap(&client.sign_intent(params)?, &rewrapped.blob).await {
         Err(ClientError::Refused(refused)) => refused.reason,
         Err(other) => return Err(other.into()),
         Ok(_) => bail!("it was unwrapped with the wrong context"),
@@ -65,6 +66,6 @@ fn context(invoice: &str) -> anyhow::Result<EncryptionContext> {
 }
 
 async fn change_kek(client: &Client, kek: &KeyName, change: KekChange) -> anyhow::Result<String> {
-    let intent = client.seal(RequestParams::change_kek(kek.clone(), change).note("demo"))?;
+    let intent = client.sign_intent(RequestParams::change_kek(kek.clone(), change).note("demo"))?;
     Ok(client.change_kek(&intent).await?.version.state)
 }

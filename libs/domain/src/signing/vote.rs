@@ -56,8 +56,8 @@ pub struct VoteBody {
     /// Digests of the approvals on which each member based its decision, ordered by approver.
     pub approvals: Vec<Digest>,
     /// Identifies an effect that can happen only once, whichever request causes it: see
-    /// [`account_nonce`](crate::limits::reservation::account_nonce). Set only from edition 2 and only with reservations, because
-    /// older nodes do not know the field.
+    /// [`account_nonce`](crate::limits::reservation::account_nonce). Set only from edition 2 and only with
+    /// reservations, because older nodes do not know the field.
     pub exclusion_key: Option<Digest>,
 }
 

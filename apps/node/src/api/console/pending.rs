@@ -18,8 +18,8 @@ use tally_domain::approval::{APPROVAL_TYPE, Verdict};
 use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::passkey::mnemonic;
-use tally_domain::ports::store::PendingApprovalRow;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant};
+use tally_ports::store::PendingApprovalRow;
 use tally_proto::v1;
 
 /// Maximum approval text that the list shows in full, which bulk approval requires. It fits about twenty payments.

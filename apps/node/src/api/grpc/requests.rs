@@ -6,8 +6,8 @@ use crate::pipeline::approval;
 use crate::pipeline::request::full_result;
 use std::sync::Arc;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::ports::store::{RequestRow, RequestState};
-use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletKind};
+use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletFormat};
+use tally_ports::store::{RequestRow, RequestState};
 use tally_proto::v1;
 
 /// The default and maximum number of requests per page.
@@ -39,7 +39,7 @@ pub fn view_for(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request 
     let (is_own, moves_value) = (row.reserved_id.client == *client, moves_value(node, &row.reserved_id.key));
     let mut request = wire::request_out(row);
     // A node that does not know the key can still recognise a transaction by its signed payload.
-    let is_tenant_visible = |signed: &v1::SignResponse| match WalletKind::parse(&signed.format) {
+    let is_tenant_visible = |signed: &v1::SignResponse| match WalletFormat::parse(&signed.format) {
         Some(kind) => !kind.is_message(),
         None => moves_value || !signed.signed_payload.is_empty(),
     };

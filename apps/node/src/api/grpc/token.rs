@@ -20,9 +20,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::tokens::{RotationKind, RotationState};
 use tally_domain::token::DomainState;
 use tally_domain::{Action, KeyName, Reason};
+use tally_ports::store::tokens::{RotationKind, RotationState};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
 use tally_signer::hsm_sign::check_is_home;
@@ -152,7 +152,7 @@ fn fill(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
     out.keys = keks.chain(data).chain(index).collect();
 }
 
-fn rotation_out(row: &tally_domain::ports::store::tokens::RotationRow) -> v1::DomainRotation {
+fn rotation_out(row: &tally_ports::store::tokens::RotationRow) -> v1::DomainRotation {
     let state = match row.state {
         RotationState::Running => "running",
         RotationState::Paused => "paused",

@@ -6,10 +6,10 @@ use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
 use crate::pipeline::request::tenants::owner;
 use tally_domain::freeze::Scope;
-use tally_domain::ports::store::NamedBucket;
 use tally_domain::roster::{Roster, RosterClient};
 use tally_domain::{ClientId, KeyName, Tenant};
 use tally_policy::LimitSummary;
+use tally_ports::store::NamedBucket;
 use tally_proto::v1;
 use tonic::{Request, Status};
 

@@ -14,10 +14,10 @@ use tally_audit::EventBody;
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
-use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, Write, WriteBatch};
 use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
+use tally_ports::hsm::SealingKeyId;
+use tally_ports::store::{EpochWrite, Write, WriteBatch};
 use tally_recovery::{Decryptor as _, Kind, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.

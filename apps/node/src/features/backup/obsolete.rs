@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use tally_domain::Digest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::EpochState;
+use tally_ports::store::EpochState;
 use tally_recovery::{Kind, share};
 
 /// The obsolete share backups in this node's backup directory.

@@ -4,8 +4,8 @@
 //!
 //! A ban covers the key in every epoch of its shares.
 
-use tally_domain::ports::store::{BanRow, Store, StoreError};
 use tally_domain::{KeyName, NodeName};
+use tally_ports::store::{BanRow, Store, StoreError};
 use tokio::sync::watch;
 
 /// All bans of this node.

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::quorum::RosterChange;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 use tally_policy::{Bundle, node_change};
+use tally_ports::store::{Write, WriteBatch};
 
 /// Maximum keys named in an error, because gRPC allows 8 KiB of metadata.
 const KEYS_NAMED: usize = 20;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::reason::Cause;
 use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
+use tally_ports::store::{BundleWrite, Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::veto::SignedVeto;
 

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
 use tally_domain::boot::SignedMessage;
-use tally_domain::ports::store::{BundleWrite, Write, WriteBatch};
 use tally_domain::quorum::{RosterChange, quorum_without, required_consenters};
 use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle};
+use tally_ports::store::{BundleWrite, Write, WriteBatch};
 
 /// Separates the nodes in an error's `waits_for` text.
 pub const NODE_SEPARATOR: &str = " | ";

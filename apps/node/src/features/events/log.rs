@@ -8,12 +8,12 @@ use crate::pipeline::request::{content, tenants};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::facts::Facts;
-use tally_domain::ports::store::RequestOrigin;
 use tally_domain::{
     Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
 use tally_events::{Filter, Log, Position, Reader, Since};
 use tally_policy::{ApprovalRequirement, Bundle, Decision};
+use tally_ports::store::RequestOrigin;
 use tally_signer::evaluate::{self, ApprovalInput};
 use tally_signer::result::SignResult;
 
@@ -77,7 +77,7 @@ impl NodeLog {
         if self.activations.as_ref().is_none_or(|(as_of, _)| *as_of != active) {
             let rows = self.ctx.store.bundles()?.into_iter();
             // The first bundle has no quorum certificate.
-            let first = |row: &tally_domain::ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
+            let first = |row: &tally_ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
             let all =
                 rows.filter_map(|row| Some((first(&row).or(row.activated.map(|(_, at)| at))?, row.bundle.digest)));
             self.activations = Some((active, all.collect()));

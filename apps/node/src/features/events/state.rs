@@ -4,9 +4,9 @@ use crate::config::SinkKind;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use tally_domain::ports::store::Outbox;
 use tally_domain::{SinkName, UnixMillis};
 use tally_events::Position;
+use tally_ports::store::Outbox;
 use tokio::sync::watch;
 
 /// All sinks.

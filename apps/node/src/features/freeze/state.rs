@@ -5,8 +5,8 @@ use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
-use tally_domain::ports::store::Store;
 use tally_domain::{Digest, FreezeName, NodeName, Reason, Refusal};
+use tally_ports::store::Store;
 use tally_signer::freeze::Freezes;
 
 /// A freeze or unfreeze, which must reach every node.

@@ -9,9 +9,9 @@ use crate::state::disk::commit;
 use crate::state::fences;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
-use tally_domain::ports::store::WriteBatch;
 use tally_domain::restored::Acceptance;
 use tally_domain::{Digest, NodeName, Refusal};
+use tally_ports::store::WriteBatch;
 use tally_proto::v1;
 use tally_signer::fence::{CurrentState, VerifiedSignatures, find_lost_state};
 

@@ -5,9 +5,9 @@
 
 use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
-use tally_domain::ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
-use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy};
 use tally_domain::{HsmScheme, PublicKey, Reason, Refusal};
+use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
+use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
 use tally_recovery::RecoveryKey;
 
 type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;

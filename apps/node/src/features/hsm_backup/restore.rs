@@ -11,11 +11,11 @@ use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use tally_audit::event::{EventBody, HsmKeyRestored};
 use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::ports::hsm::{HomeKey, KekId, KeyCheckValue};
-use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
-use tally_domain::ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, SecretBytes, UnixMillis};
 use tally_medium::BackupDir;
+use tally_ports::hsm::{HomeKey, KekId, KeyCheckValue};
+use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
+use tally_ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
 use tally_recovery::{Decryptor, Kind, RecoveryError};
 

@@ -14,8 +14,8 @@ use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
+use tally_ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
 use tally_recovery::hsm_backup::{self, Machine, Manifest};
 use tally_recovery::{Kind, RecoveryError};
 

@@ -8,8 +8,8 @@ use crate::state::backoff::Backoff;
 use crate::state::disk::commit;
 use std::sync::Arc;
 use std::time::Instant;
-use tally_domain::ports::hsm::HsmError;
 use tally_domain::{KekEvent, KekState, KekVersion, KeyName, Refusal};
+use tally_ports::hsm::HsmError;
 use tally_signer::kek::destroy_batch;
 
 /// Maximum keys copied in one round. Each copy takes a few milliseconds and must not delay the rest of the round.

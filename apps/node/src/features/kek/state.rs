@@ -3,9 +3,9 @@
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use tally_domain::ports::hsm::KekId;
-use tally_domain::ports::store::Store;
 use tally_domain::{KekState, KekVersion, KeyName, Refusal};
+use tally_ports::hsm::KekId;
+use tally_ports::store::Store;
 
 /// All versions of all KEKs.
 #[derive(Default)]

@@ -3,14 +3,11 @@
 use crate::net::wire::signed_message_out;
 use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::keys::KeyEntry;
-use tally_chains::bitcoin::{self, AddressType};
-use tally_chains::{Wallet, solana};
+use tally_chains::{Wallet, WalletAddress};
 use tally_domain::key::KeyCertificate;
-use tally_domain::ports::store::KekVersionRow;
-use tally_domain::{
-    Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, Network, PublicKey, Purpose, Scheme,
-};
+use tally_domain::{Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, PublicKey, Purpose, Scheme};
 use tally_policy::Bundle;
+use tally_ports::store::KekVersionRow;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.
@@ -123,19 +120,12 @@ pub fn evm_address(record: &HsmKeyRecord) -> String {
 
 /// The addresses of a wallet's account on the key's network, if it is a key for transactions of Bitcoin or Solana.
 pub fn addresses(bundle: &Bundle, key: &KeyName, purpose: Purpose, wallet: Option<Wallet>) -> Vec<v1::ChainAddress> {
-    let all = || {
-        let wallet = wallet.filter(|_| purpose == Purpose::Transaction)?;
-        let main = wallet.main_network();
-        let network = bundle.network_of(key).map_or(Some(main), Network::of_chain).filter(|own| own.main() == main)?;
-        let public_key = wallet.key_at(&wallet.account)?;
-        let one =
-            |kind: &str, address| v1::ChainAddress { chain: network.chain().into(), r#type: kind.into(), address };
-        let of_bitcoin =
-            |kind: &AddressType| Some(one(kind.as_str(), bitcoin::address(&public_key, *kind, network).ok()?));
-        match main {
-            Network::Solana => Some(vec![one("", solana::address(&public_key))]),
-            _ => AddressType::of(wallet.scheme).iter().map(of_bitcoin).collect(),
-        }
+    let wallet = wallet.filter(|_| purpose == Purpose::Transaction);
+    let all = wallet.and_then(|wallet| wallet.addresses(bundle.network_of(key))).unwrap_or_default();
+    let encode = |one: WalletAddress| v1::ChainAddress {
+        chain: one.network.chain().into(),
+        r#type: one.kind.into(),
+        address: one.address,
     };
-    all().unwrap_or_default()
+    all.into_iter().map(encode).collect()
 }

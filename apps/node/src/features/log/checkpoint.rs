@@ -6,8 +6,8 @@ use crate::net::wire::reply;
 use crate::state::disk::commit;
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
-use tally_domain::ports::store::{CheckpointRow, Write, WriteBatch};
 use tally_domain::{Reason, Refusal};
+use tally_ports::store::{CheckpointRow, Write, WriteBatch};
 
 /// Audit log entries read from the store in one batch.
 const READ_BATCH: u32 = 512;

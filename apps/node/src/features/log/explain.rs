@@ -9,9 +9,9 @@ use std::sync::Arc;
 use tally_audit::event::{Origin, Verdict};
 use tally_domain::approval;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::RequestRow;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::Bundle;
+use tally_ports::store::RequestRow;
 use tally_proto::v1;
 use tally_signer::evaluate::ApprovalInput;
 

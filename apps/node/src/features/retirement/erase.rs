@@ -12,9 +12,9 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{RetirementState, RetirementVote, key_digest};
-use tally_domain::ports::hsm::{HsmError, SealingKeyId};
-use tally_domain::ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_domain::{HsmKeyRecord, KeyName, Reason, Refusal};
+use tally_ports::hsm::{HsmError, SealingKeyId};
+use tally_ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_proto::v1;
 
 /// Finishes certified destructions, until the runtime ends.

@@ -13,8 +13,8 @@ use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::key::end::{RetirementCertificate, RetirementVote, key_digest};
-use tally_domain::ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
+use tally_ports::store::{RetirementWrite, Write, WriteBatch};
 use tally_proto::v1;
 
 /// Certificates on one page: with 16 votes of 1 KiB each they take half of the largest message between nodes.

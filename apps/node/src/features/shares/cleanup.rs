@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::hsm::{HsmError, SealingKeyId};
-use tally_domain::ports::store::{EpochRow, EpochState, EpochWrite, UNTIL_COPIED, Write, WriteBatch};
 use tally_domain::{Epoch, KeyName, Quorum, Refusal};
+use tally_ports::hsm::{HsmError, SealingKeyId};
+use tally_ports::store::{EpochRow, EpochState, EpochWrite, UNTIL_COPIED, Write, WriteBatch};
 use tokio::task::JoinHandle;
 
 /// How often the node looks for keys that are due: until ids are copied, each signature takes one more round trip.

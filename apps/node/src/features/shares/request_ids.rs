@@ -11,10 +11,8 @@ use futures_util::stream::FuturesUnordered;
 use std::sync::Arc;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{
-    EpochWrite, RequestState, ReserveId, StateSyncWrite, UNTIL_COPIED, Write, WriteBatch,
-};
 use tally_domain::{Action, ClientId, Digest, Epoch, KeyName, NodeName, Reason, Refusal, RequestId, Tenant, quorum};
+use tally_ports::store::{EpochWrite, RequestState, ReserveId, StateSyncWrite, UNTIL_COPIED, Write, WriteBatch};
 use tally_proto::v1;
 
 /// Requests that are read for one page. Each comes with its result, of up to 90 KB.

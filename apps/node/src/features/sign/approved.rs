@@ -10,9 +10,9 @@ use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::PendingApprovalRow;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{NodeName, Refusal};
+use tally_ports::store::PendingApprovalRow;
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
 

@@ -5,8 +5,8 @@ use crate::state::keys::Keys;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Store, StoreError};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Store, StoreError};
 use tally_signer::checks::check_interruptions;
 use tokio::sync::{OwnedMutexGuard, watch};
 

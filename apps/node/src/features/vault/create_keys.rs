@@ -7,10 +7,10 @@ use crate::features::vault::state::LoadedDomain;
 use crate::net::wire::reply;
 use crate::randomness::fresh_rng;
 use rand::Rng as _;
-use tally_domain::ports::hsm::{HsmError, IndexKeyId, KekId, SealParams, VaultKey};
-use tally_domain::ports::store::tokens::{DomainKek, KekKind, NewDomain, WrappedKey};
 use tally_domain::token::DataKeyNumber;
 use tally_domain::{KekNumber, KeyName, Reason, Refusal, UnixMillis};
+use tally_ports::hsm::{HsmError, IndexKeyId, KekId, SealParams, VaultKey};
+use tally_ports::store::tokens::{DomainKek, KekKind, NewDomain, WrappedKey};
 use tally_tokenization::bind::data_key_aad;
 use tally_tokenization::spec::{Checked, Mode, Reversibility};
 

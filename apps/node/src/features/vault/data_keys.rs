@@ -11,10 +11,10 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::ports::hsm::{Hsm, SealParams};
-use tally_domain::ports::store::tokens::WrappedKey;
 use tally_domain::token::{DataKeyNumber, TokenDomain};
 use tally_domain::{Reason, Refusal};
+use tally_ports::hsm::{Hsm, SealParams};
+use tally_ports::store::tokens::WrappedKey;
 use tally_tokenization::bind::data_key_aad;
 
 /// How long a data key is kept: five minutes, less the two rounds of maintenance that may pass before it is purged.

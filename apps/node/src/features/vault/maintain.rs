@@ -11,14 +11,14 @@ use crate::state::disk::commit;
 use crate::timings::{Task, timings};
 use std::sync::Arc;
 use std::time::Instant;
-use tally_domain::ports::hsm::{SealParams, StrictKey, VaultKey};
-use tally_domain::ports::store::tokens::{
+use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, TokenDomain, VersionState};
+use tally_domain::{KeyName, Reason, Refusal};
+use tally_ports::hsm::{SealParams, StrictKey, VaultKey};
+use tally_ports::store::tokens::{
     CursorWrite, KekKind, KeyToDestroy, KeyWrite, ResealedCard, RotationKind, RotationRow, TokenRow, VaultWrite,
     WrappedKey,
 };
-use tally_domain::ports::store::{Write, WriteBatch};
-use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, TokenDomain, VersionState};
-use tally_domain::{KeyName, Reason, Refusal};
+use tally_ports::store::{Write, WriteBatch};
 use tally_signer::freeze::unless_frozen;
 use tally_signer::tokens::changed_event;
 use tally_tokenization::Pan;

@@ -2,8 +2,8 @@
 
 use super::rows;
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
-use tally_domain::ports::store::tokens::SealedCard;
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
+use tally_ports::store::tokens::SealedCard;
 use tally_tokenization::Pan;
 use tally_tokenization::bind::row_aad;
 

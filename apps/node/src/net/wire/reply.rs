@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 use std::time::Duration;
-use tally_domain::ports::hsm::HsmError;
 use tally_domain::reason::{Class, ERROR_DOMAIN};
 use tally_domain::{Reason, Refusal};
+use tally_ports::hsm::HsmError;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 

@@ -4,11 +4,11 @@
 //! here, so a follower cannot submit one.
 
 use prost::Message;
-use tally_domain::ports::store::tokens::{CardFacts, NewToken, SealedCard, VaultWrite};
-use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, Write, WriteBatch};
 use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, TokenDomain};
 use tally_domain::{Action, Digest, DomainName, KekNumber, KeyName, RequestId, Subject, Tenant, UnixMillis};
 use tally_domain::{ClientId, token::CardToken};
+use tally_ports::store::tokens::{CardFacts, NewToken, SealedCard, VaultWrite};
+use tally_ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, Write, WriteBatch};
 
 /// The payload of one `CommitSteps` call.
 #[derive(Clone, PartialEq, Message)]

@@ -19,10 +19,10 @@ use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
-use tally_domain::ports::store::{
+use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
+use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
-use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
 
 /// A node's answer to a cancellation.

@@ -7,9 +7,9 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
+use tally_ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_proto::v1;
 use tally_signer::approval::ApprovalState;
 

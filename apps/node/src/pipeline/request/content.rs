@@ -11,8 +11,8 @@ use std::sync::Arc;
 use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, Origin};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Write, WriteBatch};
 use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
+use tally_ports::store::{Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
 

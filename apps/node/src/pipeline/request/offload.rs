@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use tally_domain::Intent;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::PendingApprovalRow;
+use tally_ports::store::PendingApprovalRow;
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 

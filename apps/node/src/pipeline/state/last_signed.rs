@@ -3,8 +3,8 @@
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use tally_audit::event::{Event, EventBody};
-use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{KeyName, UnixMillis};
+use tally_ports::store::{Store, StoreError};
 
 /// Audit log entries read at startup. They cover about the last thousand signatures and take well under a second.
 const LOOKBACK_ENTRIES_MAX: u64 = 8_192;
@@ -81,8 +81,8 @@ impl LastSigned {
 mod tests {
     use super::*;
     use tally_audit::event::LoggedSignature;
-    use tally_domain::ports::store::WriteBatch;
     use tally_domain::{DerivationPath, Digest, Incarnation, NodeName, RequestId, Tenant};
+    use tally_ports::store::WriteBatch;
     use tally_store::SqliteStore;
 
     fn completed(key: &str, at: u64) -> Vec<u8> {

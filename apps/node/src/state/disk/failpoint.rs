@@ -3,9 +3,9 @@
 //! none of this.
 
 use tally_domain::KekState;
-use tally_domain::ports::store::hsm_backup::BackupWrite;
-use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
-use tally_domain::ports::store::{
+use tally_ports::store::hsm_backup::BackupWrite;
+use tally_ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
+use tally_ports::store::{
     ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, KekWrite, RetirementWrite, StateSyncWrite, StoreError, Write,
     WriteBatch,
 };

@@ -5,14 +5,14 @@ use super::names::{HSM_CALLS, HSM_SECONDS};
 use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{
+use tally_domain::token::Fingerprint;
+use tally_domain::{HsmScheme, PublicKey, SecretBytes};
+use tally_ports::Pending;
+use tally_ports::hsm::{
     BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId,
     KeyCheckValue, ObjectId, PlainRow, RecoverableKey, RowCiphertext, SealParams, SealedRow, SealingKeyId, StrictKey,
     VaultHsm, VaultKey,
 };
-use tally_domain::token::Fingerprint;
-use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// An HSM whose calls are counted and timed.
 pub struct MeteredHsm {

@@ -6,8 +6,8 @@ use crate::features::sign::SignContext;
 use crate::features::sign::pending_checks::{self, CheckMarker};
 use crate::features::sign::sessions::SessionHandle;
 use std::sync::Arc;
-use tally_domain::ports::store::{BanRow, WriteBatch};
 use tally_domain::{KeyName, NodeName, Refusal};
+use tally_ports::store::{BanRow, WriteBatch};
 use tally_signer::session::SessionExit;
 
 /// A session that has failed.
