@@ -298,7 +298,7 @@ impl World {
     }
 
     fn sign_intent(&self, intent: &Intent) -> Envelope {
-        self.client.sign_intent(PAYLOAD_TYPE, intent.to_bytes())
+        self.client.seal(PAYLOAD_TYPE, intent.to_bytes())
     }
 }
 

@@ -145,7 +145,7 @@ impl World {
     }
 
     pub fn received(&self, intent: &Intent) -> EventBody {
-        let envelope = self.client.sign_intent(intent::PAYLOAD_TYPE, intent.to_bytes());
+        let envelope = self.client.seal(intent::PAYLOAD_TYPE, intent.to_bytes());
         let digest = content_digest(&envelope);
         EventBody::IntentReceived { envelope, digest, from: Origin::Client(intent.client.clone()) }
     }
