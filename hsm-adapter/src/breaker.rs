@@ -51,7 +51,7 @@ impl Breaker {
         }
     }
 
-    /// An operation has found the device working.
+    /// Records a successful operation, which resets the failure count of a closed breaker.
     pub fn record_success(&mut self) {
         if let Self::Closed { failures } = self {
             *failures = 0;
@@ -122,7 +122,7 @@ mod tests {
             assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF.max));
             now += wait;
             assert!(breaker.begin_probe(now, BACKOFF.max));
-            assert!(!breaker.begin_probe(now, BACKOFF.max), "a second try beside the first");
+            assert!(!breaker.begin_probe(now, BACKOFF.max), "a second probe began while the first was running");
             assert_eq!(breaker.state(), BreakerState::HalfOpen);
             breaker.record_probe(false, now, 1.0);
             wait = (wait * 2).min(BACKOFF.max);

@@ -1,4 +1,6 @@
 //! The adapter's configuration: the HSM, its PIN and the number of workers.
+//!
+//! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
 use crate::fault::config_error;
 use crate::profile::Profile;
@@ -51,7 +53,7 @@ pub enum Role {
     Only,
     /// The first of two HSMs. It generates all keys, and its KEKs can be copied to the standby.
     Primary,
-    /// The second of two HSMs. It wraps while the primary is unavailable.
+    /// The second of two HSMs. It wraps and unwraps data keys and serves token domains while the primary is unavailable.
     Standby,
 }
 

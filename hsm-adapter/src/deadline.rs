@@ -26,7 +26,7 @@ impl OpDeadline {
     }
 }
 
-/// Waits for a change until `due`; `None` if it is past.
+/// Waits on the condition variable until it is notified or `due` arrives. Returns `None` if `due` had already passed.
 pub fn wait<'a, T>(changed: &Condvar, mut guard: MutexGuard<'a, T>, due: Instant) -> Option<MutexGuard<'a, T>> {
     let remaining = due.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())?;
     changed.wait_for(&mut guard, remaining);

@@ -41,7 +41,7 @@ pub struct DoctorParams {
     pub pin_file: PathBuf,
     /// Whether checks may create persistent objects in the HSM, which they remove afterwards.
     pub write_token_objects: bool,
-    /// Only say what would be done.
+    /// Whether to list the checks without running them.
     pub dry_run: bool,
     /// Timeout for one check, in seconds.
     pub patience_s: u64,
@@ -50,7 +50,7 @@ pub struct DoctorParams {
 /// The result of an examination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// One or more for each check.
+    /// The findings, at least one for each check.
     pub findings: Vec<Finding>,
     /// The capability file, if the HSM could be examined.
     pub capability: Option<String>,
@@ -105,7 +105,7 @@ impl Verdict {
 
 struct Check {
     name: &'static str,
-    /// The objects that it makes and removes again.
+    /// A description of the temporary objects that the check creates in the HSM.
     creates: &'static str,
     /// Whether a node needs what is checked.
     needed: bool,

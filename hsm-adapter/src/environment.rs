@@ -1,5 +1,7 @@
 //! Selects the environment variables that a module's process inherits from the node: those that modules, and the
 //! libraries under them, are documented to read. The others stay with the node, because they may hold secrets.
+//!
+//! A module is an HSM vendor's PKCS#11 library.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};

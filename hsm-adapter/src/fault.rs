@@ -1,4 +1,6 @@
 //! Classifies PKCS#11 errors by return code and function. One table serves all modules.
+//!
+//! A module is an HSM vendor's PKCS#11 library. A session here is a PKCS#11 session.
 
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};

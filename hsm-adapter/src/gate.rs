@@ -1,5 +1,9 @@
 //! A module's locks, which decide which operations may run in it concurrently. Every wait has a deadline, because a
 //! call into a module may never return. A hung worker loses its locks.
+//!
+//! A module is an HSM vendor's PKCS#11 library. The gate has two locks. Every operation holds a `ModuleGuard`, so that
+//! the module is reinitialized only when no other operation is in it. An `ObjectLock` is a read-write lock on the HSM's
+//! keys. The watchdog is the worker pool's thread that detects hung calls.
 
 use crate::deadline::wait;
 use parking_lot::{Condvar, Mutex};
@@ -34,7 +38,7 @@ struct State {
 /// Held while an operation is inside the module.
 pub struct ModuleGuard(&'static Gate);
 
-/// Held while no other operation is inside.
+/// Grants exclusive access to the module: no other operation can call it while this guard exists.
 pub struct ExclusiveGuard<'a>(&'a ModuleGuard);
 
 /// Held while a worker uses keys, or changes them.

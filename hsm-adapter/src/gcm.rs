@@ -41,7 +41,7 @@ pub fn detect_iv_mode(session: &Session, key: ObjectHandle) -> Result<GcmIv, Fau
     encrypt(session, key, GcmIv::Appended, &mut iv, PROBE, PROBE).map(|_| GcmIv::Appended).map_err(|_| first_fault)
 }
 
-/// Encrypts, under `iv` if the caller makes IVs. Afterwards `iv` is what [`decrypt`] needs.
+/// Encrypts `plaintext`. If the HSM generates its own IVs, `iv` is overwritten. In every mode, `iv` afterwards holds the value to pass to [`decrypt`].
 pub fn encrypt(
     session: &Session,
     key: ObjectHandle,
@@ -81,7 +81,7 @@ pub fn split_iv(iv: [u8; IV_BYTES], encrypted: &[u8]) -> (Vec<u8>, &[u8]) {
     }
 }
 
-/// Decrypts, if the tag is right.
+/// Decrypts the output of [`encrypt`]. Fails if the authentication tag does not verify.
 pub fn decrypt(
     session: &Session,
     key: ObjectHandle,

@@ -1,4 +1,8 @@
 //! [`Pkcs11Hsm`] implements the HSM port over PKCS#11. It submits each operation to a worker pool.
+//!
+//! To seal is to encrypt with AES-GCM. A session here is a PKCS#11 session. The gate holds the locks around calls into
+//! the PKCS#11 library. Its object lock is shared for using keys, and exclusive for finding, creating or destroying
+//! them.
 
 mod backup;
 mod vault;
@@ -35,7 +39,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sessions needed in addition to the workers': one holds the login, and one tests new keys.
 const EXTRA_SESSIONS: u64 = 2;
 
-/// The worker that connects. Those of the pool are counted from 1.
+/// The ID of the temporary worker that makes the initial connection. The pool's workers have IDs from 1.
 pub const FIRST_WORKER: WorkerId = WorkerId(0);
 
 /// A node's logged-in HSM and its workers.
@@ -67,7 +71,7 @@ pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
 }
 
 impl Pkcs11Hsm {
-    /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM is not ours or has
+    /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM was not created by a node or has
     /// the wrong attributes. Blocks.
     ///
     /// This process never retries a PIN that the HSM has rejected. If the process is already logged in to the HSM, the

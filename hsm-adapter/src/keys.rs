@@ -1,5 +1,8 @@
 //! The keys that a node stores in its HSM: their templates, their lookup, and the check of their attributes (S-4.4).
 //! Callers hold the module's lock for changing objects.
+//!
+//! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
+//! card numbers), or a KEK-W, which wraps data keys with AES-KW.
 
 pub mod identity;
 pub mod signing_keys;
@@ -20,7 +23,7 @@ const TRANSFER_LABEL: &str = "tally-transfer";
 const WRAPPING_LABEL: &str = "tally-kek-w";
 const INDEX_LABEL: &str = "tally-index";
 
-/// `CKA_ID` of the identity key. A node has one; another label with this id is not ours.
+/// `CKA_ID` of the identity key. A node has exactly one. A private key with this ID but another label is rejected.
 pub const IDENTITY_ID: [u8; 16] = *b"tally-identity-1";
 
 /// `CKA_ID` of the transfer key. An HSM has at most one.
@@ -41,9 +44,9 @@ pub struct KeyRules {
 /// A key that a node stores in its HSM.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Key {
-    /// Signs votes' boot certificates and log checkpoints.
+    /// The node's identity key. It signs audit log checkpoints, and certifies the boot key that signs votes.
     Identity,
-    /// Encrypts the shares of one (key, epoch).
+    /// Encrypts this node's share of one threshold key in one epoch.
     Sealing(SealingKeyId),
     /// Wraps keys for clients.
     Kek(KekId),

@@ -1,4 +1,7 @@
 //! PKCS#11 modules: each is loaded once in a process and never unloaded.
+//!
+//! The gate holds the locks around calls into the PKCS#11 library. Its object lock is shared for using keys, and
+//! exclusive for finding, creating or destroying them.
 
 mod token;
 
@@ -33,12 +36,12 @@ pub struct Module {
     /// Locked around the calls in which SoftHSM reads or writes its token file.
     pub directory: TokenDirectory,
     pub owner: OwnerProcess,
-    /// The version of PKCS#11 that it claims.
+    /// The PKCS#11 version that the module reports.
     pub cryptoki: String,
     /// The number of times the module has been initialized. Sessions from an earlier initialization must not be used,
     /// because their handles are reassigned.
     init_count: AtomicU64,
-    /// Logins that depend on it.
+    /// The number of live `LoginGuard`s for this module's HSMs.
     users: AtomicU32,
     tokens: Mutex<Vec<&'static Pkcs11Token>>,
 }

@@ -94,7 +94,7 @@ impl OfflineHsm {
     /// # Errors
     /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
-        let key = self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key".into()))?;
+        let key = self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key that decrypts this backup; use the HSM that holds its recovery key".into()))?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 

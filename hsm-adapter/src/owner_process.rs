@@ -1,6 +1,8 @@
 //! Detects that this process is a forked child. A fork copies the memory of a module and its users, but not their
 //! threads. The child must initialize the module again (PKCS#11 2.20, section 6.6.1), but most modules do not notice a
 //! fork and keep using the parent's sessions.
+//!
+//! A module is an HSM vendor's PKCS#11 library.
 
 use tally_ports::hsm::HsmError;
 
@@ -19,7 +21,7 @@ impl OwnerProcess {
         self.0 == std::process::id()
     }
 
-    /// Fails in a forked copy. Called before any lock is touched: its owner may be a thread that was not copied.
+    /// Fails in a forked child. Call this before taking any lock, because the lock may be held by a thread that exists only in the parent.
     pub fn check(self) -> Result<(), HsmError> {
         if self.is_current() {
             Ok(())

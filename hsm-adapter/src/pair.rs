@@ -3,6 +3,9 @@
 //!
 //! INVARIANT: an operation that changes an HSM, or needs a key that only the primary has, never fails over. Other
 //! operations store nothing in an HSM, so it is safe to try them on both.
+//!
+//! The transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby.
 
 mod backup;
 mod vault;
@@ -74,7 +77,7 @@ impl HsmPair {
         let one = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
         let other = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
         if other.as_ref().is_ok_and(|other| other.identity() == one.identity()) {
-            let what = format!("`{}` is configured as primary and as standby", primary.token_label);
+            let what = format!("`{}` is configured as primary and as standby; name another HSM under [hsm.standby]", primary.token_label);
             return Err(HsmError::Configuration { detail: what });
         }
         let other = other.and_then(|other| compare_pair_remote(&primary, &standby).map(|()| other));

@@ -6,6 +6,9 @@
 //!
 //! Each HSM's module may run in its own process, with its own environment. [`Partner`] abstracts over where it runs.
 //! All data exchanged between the two is wrapped or public.
+//!
+//! The transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby. The temporary RSA keys are called transport keys.
 
 mod local;
 
@@ -53,7 +56,7 @@ pub trait Partner {
     fn generate_transport_key(&mut self) -> Result<Vec<u8>, HsmError>;
     /// Makes the transfer key and wraps it for both RSA keys.
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError>;
-    /// Stores the transfer key that was wrapped for the last RSA key.
+    /// Stores the transfer key that was wrapped under this HSM's most recently generated transport key.
     fn import_transfer_key(&mut self, wrapped: &[u8]) -> Result<(), HsmError>;
     /// Removes the transfer key.
     fn destroy_transfer_key(&mut self) -> Result<(), HsmError>;
@@ -115,7 +118,7 @@ pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> 
 pub fn ensure_distinct(one: [&str; 3], other: [&str; 3]) -> Result<(), HsmError> {
     if one == other {
         let [label, ..] = one;
-        return Err(config_error(format!("`{label}` is configured as primary and as standby")));
+        return Err(config_error(format!("`{label}` is configured as primary and as standby; name another HSM under [hsm.standby]")));
     }
     Ok(())
 }

@@ -92,7 +92,7 @@ fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, Hsm
     let source = format!("the PIN's credential `{name}`");
     let plain = !matches!(name, "" | "." | "..") && !name.contains('/');
     if !plain {
-        return Err(pin_error(&source, "is not the name of a credential"));
+        return Err(pin_error(&source, "is not the name of a credential: give a name, not a path"));
     }
     let Some(directory) = directory.filter(|d| d.is_absolute()) else {
         return Err(pin_error(

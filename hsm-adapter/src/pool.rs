@@ -1,5 +1,7 @@
 //! A pool of worker threads, each with its own session, behind bounded queues. A watchdog answers callers whose
 //! deadline has passed, so a hung module blocks a thread but never a caller. Hung threads are replaced, up to a cap.
+//!
+//! A module is an HSM vendor's PKCS#11 library. A session here is a PKCS#11 session.
 
 use crate::deadline::OpDeadline;
 use crate::gate::WorkerId;
@@ -31,11 +33,11 @@ static NEXT_WORKER: AtomicU64 = AtomicU64::new(1);
 /// Priorities, the highest first. An operation waits for those of higher priority, up to its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
-    /// A signature that others wait for.
+    /// Signing with the identity key or a client's HSM key.
     Sign,
-    /// Shares, and the keys that encrypt them.
+    /// Encrypting and decrypting shares, and creating and destroying sealing keys and signing keys.
     Seal,
-    /// Data keys of clients.
+    /// Operations on clients' data keys and card numbers.
     Wrap,
     /// HSM health checks, and creating and destroying KEKs.
     Maintenance,

@@ -1,4 +1,6 @@
 //! Probes an HSM's capabilities at connection time, using session keys that are destroyed afterwards.
+//!
+//! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
 use crate::fault::{Class, Fault};
 use crate::gcm;
@@ -41,7 +43,7 @@ pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
     probed
 }
 
-/// Wraps a key and unwraps it with and without its length.
+/// Determines whether an unwrap template may or must contain `CKA_VALUE_LEN`, by unwrapping a test key both ways.
 pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
     let wrapping = session_key(
         session,

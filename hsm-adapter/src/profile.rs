@@ -75,7 +75,7 @@ pub enum SelfTest {
 pub struct Profile {
     /// The profile's name.
     pub name: String,
-    /// Whether our tests have been run against it.
+    /// Whether the project's HSM test suite has been run against this model.
     pub run: bool,
     /// The prefix of `manufacturerID` to match.
     manufacturer: String,
@@ -146,7 +146,7 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
-    /// Puts both together, and logs a warning if they differ.
+    /// Combines the profile with the observed capabilities, and logs a warning if they differ.
     pub fn new(profile: Profile, probed: Probed) -> Self {
         let said = (profile.gcm_iv, profile.ec_point, profile.unwrap_value_len);
         let seen = (probed.gcm_iv, probed.ec_point, probed.unwrap_value_len);

@@ -241,5 +241,5 @@ pub fn require_accepted<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result
 }
 
 fn self_test_failure(mechanism: &str) -> Fault {
-    config_error(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result")).into()
+    config_error(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result; examine it with `tally hsm doctor`")).into()
 }

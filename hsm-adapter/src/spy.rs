@@ -1,4 +1,6 @@
 //! Recognizes modules that record the calls passing through them, the PIN included (S-4.5).
+//!
+//! A module is an HSM vendor's PKCS#11 library.
 
 use crate::fault::config_error;
 use std::path::Path;

@@ -2,6 +2,8 @@
 //!
 //! Only a profile can omit an attribute. Probe results are reported to the operator and never applied automatically,
 //! because a transient fault must not weaken a key that lives for years.
+//!
+//! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
 use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
@@ -26,7 +28,7 @@ impl Default for Templates {
 }
 
 impl Templates {
-    /// All that PKCS#11 defines.
+    /// Accepts all optional attributes, as PKCS#11 specifies.
     pub const STANDARD: Self = Self { public_objects: true, sign_recover: true, allowed_mechanisms: true };
 
     /// None of the optional attributes.

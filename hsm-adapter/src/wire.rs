@@ -35,7 +35,7 @@ pub type Frame = Zeroizing<Vec<u8>>;
 
 /// The other side broke the protocol.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed frame")]
+#[error("malformed frame on the connection between the node and hsmd")]
 pub struct Malformed;
 
 /// Bytes inside of a message. Borrowed, so that a secret is in the frame and nowhere else.

@@ -1,4 +1,7 @@
 //! The PKCS#11 session of one worker, and how the worker replaces it when it is lost.
+//!
+//! The gate holds the locks around calls into the PKCS#11 library. Its object lock is shared for using keys, and
+//! exclusive for finding, creating or destroying them.
 
 mod backup;
 mod kek;

@@ -1,5 +1,5 @@
 //! The key attributes that the module itself enforces, tested without the adapter. The adapter's key templates rely on
-//! these (S-4.4). They also rule out the one unsafe change that modules allow.
+//! these (S-4.4). Modules let any caller add usages to a modifiable key, so the templates make keys unmodifiable.
 
 use crate::kind::{Kind, TestHsm};
 use cryptoki::mechanism::aead::GcmParams;

@@ -1,4 +1,7 @@
 //! Keys that an HSM wraps to a recovery key at creation, and that another HSM restores.
+//!
+//! A key's backup is wrapped under a single-use AES key, the carrier key. The carrier key is in turn encrypted to the
+//! RSA recovery key.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};

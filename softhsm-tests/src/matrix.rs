@@ -1,5 +1,8 @@
 //! Injects every fault into every call. The adapter must return a typed error or a correct result, and recover when the
 //! fault ends.
+//!
+//! Faults are injected by `p11fault`, a PKCS#11 proxy whose crate documentation gives the rule syntax. For example,
+//! `C_Sign rv=0x30` makes `C_Sign` return `CKR_DEVICE_ERROR`.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};

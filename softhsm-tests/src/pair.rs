@@ -1,5 +1,9 @@
 //! A node's primary and standby HSMs. The standby uses a separate copy of the module, so that faults affect only the
 //! primary.
+//!
+//! The transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby. Faults are injected by `p11fault`, a PKCS#11 proxy whose crate documentation
+//! gives the rule syntax. For example, `C_Sign rv=0x30` makes `C_Sign` return `CKR_DEVICE_ERROR`.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};

@@ -1,5 +1,9 @@
 //! Token domain keys on a node's two HSMs: created on the primary, replicated to the standby, used on either, and
 //! destroyed on both.
+//!
+//! The transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby. Faults are injected by `p11fault`, a PKCS#11 proxy whose crate documentation
+//! gives the rule syntax. For example, `C_Sign rv=0x30` makes `C_Sign` return `CKR_DEVICE_ERROR`.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};

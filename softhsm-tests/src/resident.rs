@@ -1,4 +1,4 @@
-//! Signing keys.
+//! Tests of signing keys that are stored whole in the HSM: creation, signing, destruction and attributes.
 
 use crate::kind::{Kind, TestHsm};
 use crate::process::wait;

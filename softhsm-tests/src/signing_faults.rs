@@ -1,4 +1,7 @@
 //! Injects every fault into every call that creates or uses signing keys.
+//!
+//! Faults are injected by `p11fault`, a PKCS#11 proxy whose crate documentation gives the rule syntax. For example,
+//! `C_Sign rv=0x30` makes `C_Sign` return `CKR_DEVICE_ERROR`.
 
 use crate::faults::Faults;
 use crate::kind::Kind;

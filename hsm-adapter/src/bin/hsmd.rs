@@ -34,7 +34,7 @@ fn harden() -> std::io::Result<()> {
     // same user could read them (S-3.1).
     rustix::process::setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    // If the system forbids locking, the node has already reported that, or has refused to start.
+    // If the system forbids locking memory, the node has already reported that, or has refused to start.
     let _ = tally_hsm_adapter::memory::lock_all();
     // The socket closes when the node exits, but a hung module would keep this process from noticing. The signal works
     // regardless. A node that exited before this call has already closed its end of the socket.

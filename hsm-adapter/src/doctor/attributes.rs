@@ -1,4 +1,6 @@
 //! Checks that the HSM enforces the attributes of its keys.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};

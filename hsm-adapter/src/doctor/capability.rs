@@ -1,4 +1,6 @@
 //! The capability file: a profile of the examined HSM, for `[hsm] profile` in a node's configuration.
+//!
+//! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
 use crate::profile::Profile;
 use std::collections::BTreeMap;

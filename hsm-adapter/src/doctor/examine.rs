@@ -1,5 +1,7 @@
 //! Runs the examination in a child process, which reports each module call before making it. If the child crashes or
 //! hangs, a new one continues with the next check.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, capability, stored};
@@ -24,7 +26,7 @@ use tally_ports::hsm::HsmError;
 /// Maximum number of unread events from the child process. Beyond that, the child must wait.
 const EVENTS_MAX: usize = 256;
 
-/// The check that comes before all others.
+/// The check name under which a failure to load the module or log in is reported.
 const CONNECTING: &str = "connecting";
 
 /// The input of the child process that calls the module.
@@ -68,7 +70,7 @@ pub fn run_checks(from: impl Read, to: impl Write) -> std::io::Result<()> {
     };
     if let Err(fault) = connect_and_check(&job, &emit) {
         let todo = match &fault.error {
-            HsmError::PinRefused => "check the PIN file; it was tried once",
+            HsmError::PinRefused => "check the PIN file; it was tried once, because repeated failures can lock the HSM",
             _ => "fix this first; no other check can run until then",
         };
         let finding = Finding {

@@ -1,4 +1,6 @@
 //! AES-GCM checks: which side generates the IV, known-answer tests, and the error for a wrong tag.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
@@ -45,8 +47,8 @@ pub fn size(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let single_call =
         target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [7; 12], b"aad", &vec![1; SHARE_BYTES]));
     Ok(vec![match single_call {
-        Ok(_) => new_finding(Verdict::Ok, format!("{SHARE_BYTES} bytes in one call")),
-        Err(_) => new_finding(Verdict::Differs, format!("{IN_HSM_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"))
+        Ok(_) => new_finding(Verdict::Ok, format!("the HSM encrypts {SHARE_BYTES} bytes in one call")),
+        Err(_) => new_finding(Verdict::Differs, format!("the HSM encrypts {IN_HSM_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"))
             .with_advice("nothing: a node encrypts larger shares under a data key"),
     }])
 }

@@ -1,4 +1,6 @@
 //! Checks HMAC-SHA-256.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};

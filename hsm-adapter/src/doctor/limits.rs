@@ -1,4 +1,6 @@
 //! Measures how many sessions the HSM allows, whether they share handles, and how fast it is.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::signing::pair;
 use super::target::Target;

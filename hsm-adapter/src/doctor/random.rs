@@ -1,4 +1,6 @@
 //! Checks the HSM's random numbers for gross faults. No test can show that they are good.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};

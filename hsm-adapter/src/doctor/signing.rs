@@ -1,5 +1,7 @@
 //! Key pair checks. They generate session keys from the adapter's templates, and verify signatures with the node's
 //! code.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};

@@ -1,4 +1,6 @@
 //! Checks persistent keys in the HSM, if the operator requested that.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::attributes::{mismatched_attributes, sealing};
 use super::target::Target;

@@ -1,4 +1,6 @@
 //! The HSM under examination: a session, and the objects that are removed when their check ends.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::examine::Event;
 use crate::fault::Fault;
@@ -80,7 +82,7 @@ impl<'a> Target<'a> {
         self.call("C_GenerateKeyPair", signing_keys::probe_templates).ok().flatten().unwrap_or_default()
     }
 
-    /// Notes a capability.
+    /// Reports an observed capability to the parent process, which writes the capability file.
     pub fn record_capability(&self, key: &str, value: impl ToString) {
         (self.emit)(&Event::Seen(key.into(), value.to_string()));
     }
@@ -95,7 +97,7 @@ impl<'a> Target<'a> {
         id
     }
 
-    /// The template of a key of this session with this `usage`.
+    /// Returns the template of a secret session key with the attributes in `usage`.
     pub fn session_template(&self, key_type: KeyType, usage: &[Attribute]) -> Vec<Attribute> {
         let common = [
             Attribute::Class(ObjectClass::SECRET_KEY),
@@ -131,7 +133,7 @@ impl<'a> Target<'a> {
         created.inspect(|object| self.created.borrow_mut().push(*object))
     }
 
-    /// Removes what a check has made.
+    /// Destroys the HSM objects that the check has created.
     pub fn destroy_created(&self) -> Result<(), Fault> {
         let created = std::mem::take(&mut *self.created.borrow_mut());
         created.into_iter().try_for_each(|object| self.call("C_DestroyObject", |s| s.destroy_object(object)))

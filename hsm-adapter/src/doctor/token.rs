@@ -1,4 +1,6 @@
 //! Checks what the HSM and its module report about themselves.
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};

@@ -1,4 +1,6 @@
 //! Wrapping keys under keys: AES-KW (RFC 3394) and AES-KWP (RFC 5649).
+//!
+//! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
@@ -40,12 +42,12 @@ const KEY_WRAP_PAD: u64 = 0x210a;
 pub fn value_len(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let probed = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
     let (value, finding) = match probed {
-        UnwrapValueLen::Allowed => ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length")),
+        UnwrapValueLen::Allowed => ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length (CKA_VALUE_LEN)")),
         UnwrapValueLen::Forbidden => {
-            ("forbidden", new_finding(Verdict::Differs, "a template for unwrapping must not have a length"))
+            ("forbidden", new_finding(Verdict::Differs, "a template for unwrapping must not have a length (CKA_VALUE_LEN)"))
         }
         UnwrapValueLen::Required => {
-            ("required", new_finding(Verdict::Differs, "a template for unwrapping must have a length"))
+            ("required", new_finding(Verdict::Differs, "a template for unwrapping must have a length (CKA_VALUE_LEN)"))
         }
         UnwrapValueLen::Unavailable => (
             "unavailable",

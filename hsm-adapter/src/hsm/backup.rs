@@ -1,4 +1,7 @@
 //! The part of the HSM port that serves backups.
+//!
+//! A key's backup is wrapped under a single-use AES key, the carrier key. The carrier key is in turn encrypted to the
+//! RSA recovery key. `modulus` is the recovery key's public modulus.
 
 use super::Pkcs11Hsm;
 use crate::health::Operation;

@@ -1,4 +1,8 @@
 //! The part of the HSM port that serves token domains.
+//!
+//! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
+//! card numbers), or a KEK-W, which wraps data keys with AES-KW. A strict key is the data key of a strict token domain,
+//! and is unwrapped only inside the HSM. A row is one card number with its associated data.
 
 use super::Pkcs11Hsm;
 use crate::health::Operation;

@@ -57,7 +57,7 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     };
     let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
-        return Err(config_error("the identity key has no public point".into()).into());
+        return Err(config_error("the identity key has no public point (CKA_EC_POINT) in the HSM; check the HSM with `tally hsm doctor`".into()).into());
     };
     let bare = signing_keys::raw_point(point);
     let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &bare) {

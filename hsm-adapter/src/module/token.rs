@@ -1,4 +1,7 @@
 //! One HSM (a PKCS#11 token): its login, which a dedicated session holds, and the handles of its keys.
+//!
+//! The gate holds the locks around calls into the PKCS#11 library. Its object lock is shared for using keys, and
+//! exclusive for finding, creating or destroying them.
 
 use crate::deadline::{OpDeadline, wait};
 use crate::fault::{Class, Fault};

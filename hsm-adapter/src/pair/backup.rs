@@ -1,5 +1,8 @@
 //! Backups with two HSMs. The primary creates and restores keys, and the caller replicates them to the standby as
 //! usual.
+//!
+//! A key's backup is wrapped under a single-use AES key, the carrier key. The carrier key is in turn encrypted to the
+//! RSA recovery key. `modulus` is the recovery key's public modulus.
 
 use super::HsmPair;
 use tally_domain::SecretBytes;

@@ -1,6 +1,10 @@
 //! Token domains on two HSMs. The primary generates their keys, and the standby receives copies. While the primary is
 //! unavailable, the standby serves the operations that store nothing in an HSM. A key counts as destroyed once both
 //! HSMs have destroyed it.
+//!
+//! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
+//! card numbers), or a KEK-W, which wraps data keys with AES-KW. A strict key is the data key of a strict token domain,
+//! and is unwrapped only inside the HSM. A row is one card number with its associated data.
 
 use super::HsmPair;
 use tally_domain::SecretBytes;

@@ -1,4 +1,8 @@
 //! One HSM of a pair, with its module in this process.
+//!
+//! Pairing installs the transfer key in both HSMs. The transfer key is an AES key that a node's primary and standby
+//! HSMs share. Other keys are wrapped under it to be copied from the primary to the standby. A transport key is the
+//! temporary RSA key under which one HSM receives the transfer key.
 
 use super::{Partner, PartnerInfo};
 use crate::config::Config;

@@ -1,5 +1,7 @@
 //! The connection to one process: calls in flight, their deadlines, and queued outgoing frames. Callers never block on
 //! the socket, so a process that stops reading cannot stall them.
+//!
+//! The process is `hsmd`, the child process that loads the HSM vendor's PKCS#11 library (the module).
 
 mod outgoing;
 

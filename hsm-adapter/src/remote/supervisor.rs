@@ -36,7 +36,7 @@ const BACKOFF: ExponentialBackoff =
 /// A process that has run this long resets the restart delay to its initial value.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
 
-/// The first process reports once whether it came up.
+/// The capacity of the startup channel. It carries one message: whether the first process connected to the HSM.
 const FIRST_ONLY: usize = 1;
 
 /// The supervisor thread that keeps a process running, and the state that it shares with callers.
@@ -54,7 +54,7 @@ struct Running {
 
 /// Why a process is not used any more.
 enum StopReason {
-    /// The port was dropped.
+    /// The `RemoteHsm` was dropped.
     ShutDown,
     /// The process closed its socket or violated the protocol.
     Disconnected,
@@ -62,7 +62,7 @@ enum StopReason {
     Unresponsive(&'static str),
 }
 
-/// Starts a process that does one thing and ends.
+/// Starts an `hsmd` process that performs `task` and exits, and returns the task's result.
 pub fn run_once<T: WireResult>(config: &RemoteConfig, task: ProcessTask, timeout: Duration) -> Result<T, HsmError> {
     let (mut process, socket) = Process::start(config)?;
     let link = Link::new(socket)?;
@@ -286,7 +286,7 @@ pub fn stop_and_explain(e: HsmError, config: &RemoteConfig, mut process: Process
     }
 }
 
-/// Waits for a response. Fails if the process exits, the call times out, or the port is `is_shut_down`.
+/// Waits for a response. Fails if the process exits, the call times out, or `is_shut_down` returns true.
 pub fn await_response<T>(
     link: &Link,
     mut response: Pending<Result<T, HsmError>>,

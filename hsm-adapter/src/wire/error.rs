@@ -1,4 +1,6 @@
 //! [`HsmError`] on the wire.
+//!
+//! The wire is the socket between a node and its `hsmd` process.
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

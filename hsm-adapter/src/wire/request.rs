@@ -1,4 +1,9 @@
 //! The requests of a node to the module's process: the port's operations, by name.
+//!
+//! Each operation is documented at its method in the HSM traits of `tally_ports`, or in `pairing::Partner`. The
+//! transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby. A key's backup is wrapped under a single-use AES key, the carrier key. The
+//! carrier key is in turn encrypted to the RSA recovery key.
 
 use super::Bytes;
 use super::values::{WireHomeKey, WireRowCiphertext, WireSealParams, WireStrictKey, WireVaultKey};

@@ -1,4 +1,6 @@
 //! [`HsmStatus`] on the wire.
+//!
+//! The wire is the socket between a node and its `hsmd` process.
 
 use super::error::{WireError, intern_name};
 use serde::{Deserialize, Serialize};

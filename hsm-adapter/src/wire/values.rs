@@ -1,4 +1,8 @@
 //! Serializable forms of the port's types that requests and responses contain.
+//!
+//! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
+//! card numbers), or a KEK-W, which wraps data keys with AES-KW. A strict key is the data key of a strict token domain,
+//! and is unwrapped only inside the HSM.
 
 use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,10 @@
 //! Keys with a backup under the recovery key. The HSM generates such a key as a session object and wraps it under a
 //! temporary AES key, the carrier. It then stores the result of unwrapping that same backup. This proves that the
 //! backup works, and the stored key is not extractable.
+//!
+//! The carrier key is exported encrypted to the RSA recovery key, whose public modulus the caller supplies. The
+//! transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby.
 
 use super::transfer::{RSA_EXPONENT, oaep};
 use super::{WorkerSession, seal};

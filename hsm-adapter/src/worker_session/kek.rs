@@ -1,4 +1,7 @@
 //! Creates KEKs, imports those of the primary HSM, and wraps data under them.
+//!
+//! The transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
+//! copied from the primary to the standby.
 
 use super::{Attempt, WorkerSession, seal};
 use crate::config::Role;

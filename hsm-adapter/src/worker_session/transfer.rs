@@ -150,7 +150,7 @@ impl WorkerSession {
             Ok(opened) if opened.expose() == PROOF => Ok(()),
             Err(fault) if !matches!(fault.class, Class::Input | Class::DataOrDevice) => Err(fault),
             Ok(_) | Err(_) => {
-                let what = "the node's two HSMs do not have the same transfer key: they are not a pair";
+                let what = "the node's two HSMs do not have the same transfer key: they are not a pair; check that [hsm] and [hsm.standby] name the HSMs that were paired";
                 Err(config_error(what.into()).into())
             }
         }

@@ -1,5 +1,9 @@
 //! Keys of token domains. Each session unwraps its own non-extractable copies of the data keys of strict domains. It
 //! caches them until all data keys are discarded or the session ends.
+//!
+//! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
+//! card numbers), or a KEK-W, which wraps data keys with AES-KW. A strict key is the data key of a strict token domain,
+//! and is unwrapped only inside the HSM. A row is one card number with its associated data.
 
 use super::{Attempt, WorkerSession};
 use crate::config::Role;

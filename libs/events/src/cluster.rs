@@ -1,4 +1,7 @@
 //! Events about bundles, keys, backups and nodes. The node verified each signature before it wrote the audit log entry.
+//!
+//! An event draft is an event that has no ID or log position yet. Its subject is the CloudEvents `subject`, and its
+//! instance distinguishes it from other events of the same type and subject.
 
 use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;

@@ -1,4 +1,6 @@
 //! One event, in the JSON format of CloudEvents 1.0 (structured mode).
+//!
+//! One audit log entry can produce several events, and an event's slot is its number within that entry.
 
 use crate::kind::Kind;
 use crate::position::Position;

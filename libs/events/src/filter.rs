@@ -1,4 +1,6 @@
 //! Selects the events that a sink or a reader receives.
+//!
+//! An event type's family is the part of its name before the dot, such as `request` in `request.signed`.
 
 use crate::error::EventsError;
 use crate::event::{Audience, CloudEvent};
@@ -14,7 +16,7 @@ const ALL: &str = "*";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filter {
     kinds: BTreeSet<Kind>,
-    /// `None` for all.
+    /// The selected tenants, or `None` for all tenants.
     tenants: Option<BTreeSet<Tenant>>,
     only_direct: bool,
 }

@@ -1,5 +1,8 @@
 //! Freeze events. An unfreeze event has the same subject as the freezes it lifts, so that they stay in order and reach
 //! the same tenant.
+//!
+//! An event draft is an event that has no ID or log position yet. Its subject is the CloudEvents `subject`, and its
+//! instance distinguishes it from other events of the same type and subject.
 
 use crate::cluster::of_key;
 use crate::event::{Audience, EventDraft};

@@ -2,6 +2,8 @@
 //!
 //! A notice has no link and no button. An approval is an approver's signature over what several nodes display, and no
 //! chat message may look like a way around that. All text is sent as plain text, so that no name is rendered as a link.
+//!
+//! A movement is one payment of a request: an amount of an asset to one payee.
 
 use crate::kind::Kind;
 use serde_json::{Value, json};
@@ -121,7 +123,7 @@ fn movements(event: &Value) -> Vec<String> {
     lines
 }
 
-/// `needs 2 of treasury or 1 of board`
+/// Describes the required approvals, for example `needs 2 of treasury or 1 of board`.
 fn needs(event: &Value) -> Option<String> {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let path = |path: &Value| {

@@ -30,7 +30,7 @@ pub trait Log {
     /// The tenants that have a request of this id.
     fn tenants_with(&self, request: RequestId) -> Result<Vec<Tenant>, Refusal>;
 
-    /// The bundle of this digest; without one, the bundle that was active at that time.
+    /// Returns the bundle with this digest or, if `digest` is `None`, the bundle that was active at time `at`.
     fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal>;
 
     /// The effects of a signing request, if it can be decoded.

@@ -1,4 +1,8 @@
 //! Events about a request's lifecycle.
+//!
+//! An event draft is an event that has no ID or log position yet. Its subject is the CloudEvents `subject`, and its
+//! instance distinguishes it from other events of the same type and subject. One audit log entry can produce several
+//! events, and an event's slot is its number within that entry.
 
 mod context;
 mod limits;

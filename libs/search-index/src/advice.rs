@@ -1,4 +1,7 @@
 //! Warnings for an approver about a request's payees. They come from a single node and are not part of the signed text.
+//!
+//! A lookalike address may indicate address poisoning. The `likeness` column holds the first and last characters of an
+//! address, so that lookalike addresses have the same value.
 
 use crate::error::ActivityError;
 use crate::index::Index;
@@ -24,7 +27,7 @@ pub struct PayeeWarnings {
 }
 
 impl Index {
-    /// Looks at all payees of a request.
+    /// Finds the request's payees that are new to its key, or whose address resembles a known one.
     ///
     /// # Errors
     /// [`ActivityError`].

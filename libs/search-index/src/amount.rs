@@ -16,7 +16,7 @@ fn parts(text: &str) -> Option<(&str, &str)> {
     Some(parts).filter(|(whole, places)| is_number && whole.len() <= WHOLE_DIGITS && places.len() <= PLACES)
 }
 
-/// A text that sorts as the amount does.
+/// Encodes a decimal amount so that lexicographic order equals numeric order. Returns `None` for an invalid amount.
 pub(crate) fn sortable(text: &str) -> Option<String> {
     parts(text).map(|(whole, places)| format!("{:02}{whole}{places}", whole.len()))
 }

@@ -1,4 +1,8 @@
 //! Applies one event to the index.
+//!
+//! The tables are defined in `index.rs`. `seq` numbers the requests in the order in which they were indexed. The
+//! `likeness` column holds the first and last characters of an address, so that lookalike addresses have the same
+//! value.
 
 use crate::amount::sortable;
 use crate::error::ActivityError;

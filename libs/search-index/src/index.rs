@@ -1,4 +1,8 @@
 //! Opens the index file and keeps it up to date with the audit log.
+//!
+//! In the tables, `leaf` is the index of an audit log entry, `words` is the client's note, and `place` is a payment's
+//! position in its request. `paid` lists the addresses to which each key has signed a payment. The `likeness` column
+//! holds the first and last characters of an address, so that lookalike addresses have the same value.
 
 use crate::apply::apply;
 use crate::error::ActivityError;

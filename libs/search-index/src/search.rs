@@ -1,4 +1,7 @@
 //! Request search and request histories.
+//!
+//! A view is a set of tenants and keys that the bundle lets a console user see. In the SQL, `words` is the client's
+//! note, and `low` and `high` are a request's smallest and largest payment.
 
 use crate::amount::sortable;
 use crate::error::ActivityError;
@@ -45,7 +48,7 @@ pub struct Filter {
     pub note: String,
     /// Text in a payee or the note, or a complete request ID or transaction ID.
     pub text: String,
-    /// Minimum amount, in whole units, that one of the request's payments must have.
+    /// Minimum amount, in the asset's display unit (ETH rather than wei), that one of the request's payments must have.
     pub least: String,
     /// Maximum amount of that same payment.
     pub most: String,

@@ -1,5 +1,8 @@
 //! Encrypts and authenticates the data that goes to the database. Its administrators and backups see no requests, and
 //! cannot make a replica run their SQL or forget a vote.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::ReplicaError;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

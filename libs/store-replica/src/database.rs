@@ -30,8 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A large statement's timeout grows by one second for each this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: behind a commit that waits for a standby, each try would otherwise
-/// leave a connection that waits too. The keepalives end the session of a machine that is gone.
+/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: a commit that waits for a standby keeps its locks, and every retry would otherwise leave another blocked connection on the server. The keepalives end the session of a machine that is gone.
 const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 

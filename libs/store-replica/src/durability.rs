@@ -12,9 +12,9 @@ pub enum SynchronousCommit {
     Local,
     /// Also in the memory of the synchronous standbys.
     RemoteWrite,
-    /// Also on their disks.
+    /// Also on the disks of the synchronous standbys.
     On,
-    /// Also visible there.
+    /// Also visible to queries on the synchronous standbys.
     RemoteApply,
 }
 

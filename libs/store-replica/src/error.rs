@@ -1,4 +1,8 @@
 //! Errors that stop a replica, with messages for its operator.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database. The lease is the time-limited
+//! right to be the owner.
 
 use crate::{DurabilityRisk, LeaseLoss};
 use std::path::PathBuf;
@@ -65,7 +69,7 @@ pub enum ReplicaError {
     LeaseHeld { holder: String },
     #[error("the database has lost journal entries that {replica} still has; start that replica to restore them")]
     ReplicaAhead { replica: String },
-    #[error("the database is damaged: {what} is missing or was modified")]
+    #[error("the database is damaged: {what} is missing or was modified; keep every replica's data directory, and see docs/operate/replicas.md")]
     Damaged { what: String },
     #[error("table {table} is not the same after the move; the store stays where it was")]
     TableMismatch { table: String },

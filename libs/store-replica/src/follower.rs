@@ -1,4 +1,9 @@
 //! A replica that is not the owner. It keeps its copy up to date, and takes the lease when it expires.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database. The lease is the time-limited
+//! right to be the owner. The listeners are opaque bytes that tell followers where the owner accepts connections. The
+//! head is the journal's last entry.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;
@@ -15,7 +20,7 @@ use tally_store::replica::{Position, ReplicationStatus, SCHEMA, Term};
 /// The polling interval of a command that waits for the lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a card that was shredded may stay in the write-ahead log of a follower's file.
+/// How long erased card data may stay in the write-ahead log of a follower's file.
 const WAL_TRUNCATE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A follower replica.
@@ -27,7 +32,7 @@ pub struct Follower {
     truncated_at: Instant,
 }
 
-/// The outcome of one round.
+/// The outcome of one round, which is one call of [`Follower::poll`].
 pub enum PollOutcome {
     /// Another replica is the owner, or none is.
     Follows(FollowerState),
@@ -88,7 +93,7 @@ impl Follower {
     /// Applies some entries, and takes the lease if it is free.
     ///
     /// # Errors
-    /// [`ReplicaError`]; after one [of the database](ReplicaError::is_of_database) the next round may succeed.
+    /// [`ReplicaError`]. After a [database error](ReplicaError::is_database_error), the next poll may succeed.
     pub fn poll(&mut self) -> Result<PollOutcome, ReplicaError> {
         let (session, replica) = (&mut self.session, &*self.replica);
         let lease = lease::read(session)?;

@@ -1,4 +1,7 @@
 //! The table `tally_journal`: encrypted entries by sequence number.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::database::Session;
 use crate::lease::{self, lease_end};

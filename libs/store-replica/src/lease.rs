@@ -1,4 +1,9 @@
 //! The row `tally_owner`: who may write, until when, and where the journal ends.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database. The lease is the time-limited
+//! right to be the owner. The listeners are opaque bytes that tell followers where the owner accepts connections. The
+//! head is the journal's last entry.
 
 use crate::database::Session;
 use crate::{Replica, ReplicaError};

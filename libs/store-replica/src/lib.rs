@@ -43,7 +43,7 @@ pub struct Settings {
     pub database: Database,
     /// The node's cluster and name. A database serves only one node.
     pub node: String,
-    /// Where the other replicas reach this one. It is its name, too.
+    /// The address at which the other replicas reach this one. It also serves as the replica's name.
     pub address: String,
     /// Its data directory, which needs room for a second copy of the store.
     pub dir: PathBuf,

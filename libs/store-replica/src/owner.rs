@@ -1,4 +1,8 @@
 //! The replica that holds the lease: its appends, and a keeper thread that maintains the database in the background.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database. The lease is the time-limited
+//! right to be the owner.
 
 use crate::database::Session;
 use crate::lease::{self, LEASE};

@@ -1,5 +1,8 @@
 //! Snapshots: full copies of the store in the database. They initialize a replica with an empty disk, allow old journal
 //! entries to be deleted, and restore data that the database has lost.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;

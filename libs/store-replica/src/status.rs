@@ -1,4 +1,7 @@
 //! The table `tally_replica`: each replica's journal position, for operators and for choosing an owner.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::database::Session;
 use crate::lease::number;

@@ -1,5 +1,8 @@
 //! Moves a stopped node's store into or out of the database. In both directions the store is rebuilt from the database,
 //! and the move happens only if both copies have the same rows. Either move can be rerun after a crash.
+//!
+//! Here, the store is a replica's local SQLite file, and the database is the PostgreSQL database that all replicas of a
+//! node share. The journal is the ordered log of the store's changes in that database.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;

@@ -1,5 +1,9 @@
 //! Applies a write batch. Checks each write against the [rules] and makes the edits that they allow. On any error, the
 //! caller rolls all of them back.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules. An edit is one row change that the rules derive from a write. A frontier is the list of subtree
+//! hashes from which the audit log's Merkle tree can be extended.
 
 use crate::approvals;
 use crate::bucket_names;

@@ -1,4 +1,7 @@
 //! Requests that are pending approval, and the approvers' signed verdicts.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules. The table `waiting` holds the pending requests. In the table `approval`, verdict 2 is a rejection.
 
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};
@@ -80,7 +83,7 @@ pub fn delete_pending(c: &Connection, tenant: &Tenant, request: &RequestId) -> R
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
 
-/// Reads a request's rejection and cancellation in one query, because every vote and release needs both.
+/// Reads a request's rejection and cancellation in one query, because both are checked before every vote and before a partial signature is sent.
 pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Objections, StoreError> {
     let sql = "SELECT (SELECT MIN(person) FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2),
                       EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)";

@@ -1,4 +1,7 @@
 //! Human-readable names of limit buckets.
+//!
+//! A name consists of the limit's ID and the values of the fields in the limit's `by` list. In the SQL, `line` is a
+//! limit bucket and `claim` is a reservation.
 
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};

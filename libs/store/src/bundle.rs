@@ -1,4 +1,8 @@
 //! Policy bundles: their writes and their rows.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules. In the SQL, `tightens` marks a restrictive change, `due` is the end of the time lock, and
+//! `previous` is the digest of the preceding bundle.
 
 use crate::read::name;
 use crate::sql::{all, column, first, run};

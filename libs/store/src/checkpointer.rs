@@ -7,6 +7,9 @@
 //! A checkpoint that stops short of the log's end counts its pages as copied without an fsync (`walCheckpoint` in
 //! SQLite's `wal.c`). This thread therefore syncs the file itself. After a failed fsync, the log is the only good copy
 //! of those pages, and must stay unchanged until the store is reopened.
+//!
+//! In this file, "log" means SQLite's write-ahead log and "checkpoint" means copying it into the database file. Neither
+//! refers to the audit log.
 
 use crate::sql::{checkpoint_wal, is_failed_fsync, sqlite_error, truncate_wal};
 use parking_lot::{Mutex, MutexGuard};

@@ -1,4 +1,8 @@
 //! Checks of peers' messages: pending ones, interrupted ones, and the bans of peers that failed one.
+//!
+//! A node records a check as pending before it verifies a peer's threshold protocol messages, and deletes the record
+//! afterwards. A record that remains at the next start shows that the node stopped during the check. A check that was
+//! interrupted for an unknown reason is counted, and does not ban the peer.
 
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, run};

@@ -1,4 +1,7 @@
-//! Rows of the epochs of a key's shares, and of keys that the rules write whole.
+//! Reads and writes the epochs of threshold keys. Also replaces a key's entire row when the rules supply a new one.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules.
 
 use crate::sql::{all, column, damaged, run};
 use rusqlite::{Connection, params};

@@ -1,5 +1,9 @@
 //! Backups of HSM keys, KEKs and token domains, which exist only on their home node. Tracks changes (`track`), exports
 //! them (`export`) and restores them (`import`).
+//!
+//! A backup page is a file that holds a bounded number of a token domain's rows. An image is a key, page or row in the
+//! form that backups store. A key copy is a key that the HSM has wrapped for the recovery key. In the SQL, `changes`
+//! counts the changes to a key or page, and `saved` is the count that its backup file includes.
 
 mod export;
 mod import;

@@ -1,4 +1,7 @@
 //! Versions of KEKs: their writes and their rows.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules. The `transfer` column holds the KEK wrapped for the standby HSM, if the node has one.
 
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, run};

@@ -1,4 +1,7 @@
 //! Sinks of events, and their reads of the log on a connection of their own.
+//!
+//! The audit log serves as a transactional outbox. A sink's position is an entry's index (`leaf`) and the number of an
+//! event within that entry (`slot`).
 
 use crate::SqliteStore;
 use crate::read::{self, action, name, number};

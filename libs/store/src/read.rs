@@ -1,4 +1,6 @@
 //! Reads: each is one statement, and so sees one state of the file.
+//!
+//! A frontier is the list of subtree hashes from which the audit log's Merkle tree can be extended.
 
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
@@ -64,13 +66,13 @@ pub fn hsm_keys(c: &Connection) -> Result<Vec<HsmKeyRow>, StoreError> {
     all(c, "SELECT record, intent, certificate FROM hsm_key ORDER BY name", [], hsm_key_row)
 }
 
-/// The last start of a peer, or of this node.
+/// The latest stored incarnation of a peer, or of this node if `node` is `None`.
 pub fn incarnation(c: &Connection, node: Option<&NodeName>) -> Result<Option<Incarnation>, StoreError> {
     let node = node.map_or("", NodeName::as_str);
     first(c, "SELECT value FROM incarnation WHERE node = ?1", [node], |row| number(row, 0).map(Incarnation))
 }
 
-/// The head of a peer's log, as the peer has shown it.
+/// The size and root hash that a peer last reported for its audit log, and whether this node has fenced the peer.
 pub fn peer_head(c: &Connection, node: &NodeName) -> Result<Option<PeerHead>, StoreError> {
     first(c, "SELECT size, root, fenced FROM peer_head WHERE node = ?1", [node.as_str()], |row| {
         Ok(PeerHead { size: number(row, 0)?, root: Digest(column(row, 1)?), fenced: number(row, 2)? != 0 })

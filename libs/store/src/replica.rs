@@ -56,7 +56,7 @@ impl Entry {
 
 /// The durable log of an owner's changes. After an error from either method, the store stops writing.
 pub trait Journal: Send {
-    /// Returns when the entry is durable, as the next one.
+    /// Appends `entry` to the journal, and returns once it is durable.
     ///
     /// # Errors
     /// If durability is not confirmed. The entry may still have been written.
@@ -135,7 +135,7 @@ impl SqliteStore {
     /// Applies the next entries, all or none.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] when one is not the next, or changes other rows here than it did at the owner.
+    /// [`StoreError::Damaged`] if an entry is out of sequence, or changes a different number of rows here than at the owner.
     pub fn apply_entries(&self, entries: &[Entry]) -> Result<(), StoreError> {
         self.checkpointer.stopped().cloned().map_or(Ok(()), Err)?;
         let mut handle = self.writer.handle();

@@ -1,5 +1,13 @@
 //! Reservations in limit buckets. Conflicts are checked inside the transaction, reading only the rows that can affect
 //! the outcome.
+//!
+//! A bucket's budget is a range of numbered units, and a reservation takes one or more ranges of it. Ranges are indexed
+//! by size class, which bounds how far before a given range an overlapping one can start.
+//!
+//! In the SQL, `line` is a limit bucket and a `claim` row is one reserved range. `once` is the claimant's exclusion
+//! key, which identifies the one-time event that the reservation covers. `first` and `last` are the times at which the
+//! reservation was first and last issued. The horizon is the span, derived from the limit's window, within which two
+//! reservations count against the same budget.
 
 mod totals;
 

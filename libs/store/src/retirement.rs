@@ -1,4 +1,7 @@
 //! Retired and destroyed keys: their writes and their rows.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules.
 
 use crate::read::name;
 use crate::sql::{all, column, damaged, first, run};

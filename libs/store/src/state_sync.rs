@@ -1,4 +1,9 @@
 //! State sync: stores the data that this node received, and lists its own rows in pages for a new machine.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules. An inherited request is the state of a request at other nodes, as received in state sync, and is
+//! stored in `bound_request`. The table `hand_over` holds the overall progress, `teller` the sync sources, and
+//! `told_name` the received key names.
 
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, first, run};

@@ -1,4 +1,7 @@
 //! The reads that the store's rules ask for, inside the writer's transaction. Each is one statement.
+//!
+//! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
+//! to policy rules.
 
 use crate::read::{self, number};
 use crate::sql::{column, first};

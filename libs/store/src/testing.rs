@@ -231,7 +231,7 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
 }
 
 impl SqliteStore {
-    /// As [`SqliteStore::become_owner`], by a later release that has one more migration.
+    /// As [`SqliteStore::become_owner`], but simulates a later software version that has `script` as one more migration.
     ///
     /// # Errors
     /// As [`SqliteStore::become_owner`].
@@ -239,7 +239,7 @@ impl SqliteStore {
         self.become_owner_with(term, journal, &[&MIGRATIONS[..], &[script]].concat())
     }
 
-    /// Lends the connection that writes.
+    /// Runs `work` on the store's write connection.
     pub fn with_writer<T>(&self, work: impl FnOnce(&mut Connection) -> T) -> T {
         work(&mut self.writer.handle().connection)
     }

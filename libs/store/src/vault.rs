@@ -1,4 +1,7 @@
-//! The vault's tables: writes, which ask the vault's [rules], and reads.
+//! The vault's tables: reads, and writes that are checked against the vault's [rules].
+//!
+//! The vault is the part of the store that holds token domains and their card tokens. The rules are the checks in
+//! `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated to policy rules.
 
 mod cursors;
 mod domains;
@@ -40,7 +43,7 @@ pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     }
 }
 
-/// A domain as writes need it.
+/// The columns of a token domain that writes need.
 struct Domain {
     id: i64,
     reuse: Reuse,

@@ -1,5 +1,7 @@
 //! The single writer thread. It applies the queued write batches in one transaction, and answers once that is durable
 //! on the local disk or in the replicas' journal.
+//!
+//! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
 use crate::apply::apply;
 use crate::checkpointer::{CheckpointThread, Checkpointer, failed_fsync};
@@ -108,7 +110,7 @@ impl Writer {
         let (reply, receiver) = oneshot::channel();
         let sent = match &self.queue {
             Some(queue) => queue.try_send(Job { batch, reply }).map_err(|e| match e {
-                TrySendError::Full(_) => "too many write batches are waiting for the disk",
+                TrySendError::Full(_) => "too many write batches are waiting for the disk; retry later",
                 TrySendError::Disconnected(_) => WRITER_DIED,
             }),
             None => Err(WRITER_DIED),
@@ -192,7 +194,7 @@ fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch]) -> Result<Outco
     }
 }
 
-/// Applies the write batches that are not refused. Returns all outcomes and the notes that `apply` collected.
+/// Applies the write batches that are not refused. Returns all outcomes and what `apply` recorded, which on a replica is the changes for the journal.
 ///
 /// A savepoint copies every page that its batch changes, and nearly all batches succeed. The first pass therefore uses
 /// none. If a batch is refused, the transaction restarts without it, and with a savepoint for each of the others.

@@ -12,6 +12,9 @@
 //!
 //! Each function here implements the PKCS#11 function of the same name and has the same safety contract. Its pointers
 //! come from the host, and must be valid as the standard requires. `table` calls them one at a time.
+//!
+//! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
+//! forwarded to.
 
 /// Calls the real module, and returns from the caller unless that succeeds.
 macro_rules! real {
@@ -99,12 +102,12 @@ fn in_session<T>(session: CK_SESSION_HANDLE, work: impl FnOnce(&mut Session) -> 
     work(SESSIONS.lock().entry(session).or_default())
 }
 
-/// Translates a session handle to the real handle.
+/// Translates an emulated, per-session object handle to the real module's object handle.
 fn inward(session: CK_SESSION_HANDLE, handle: CK_OBJECT_HANDLE) -> CK_OBJECT_HANDLE {
     in_session(session, |s| s.objects.get((handle as usize).wrapping_sub(1)).copied()).unwrap_or(CK_INVALID_HANDLE)
 }
 
-/// Translates a real handle to a session handle.
+/// Translates the real module's object handle to an emulated, per-session object handle.
 fn outward(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE) {
     in_session(session, |s| {
         let index = s.objects.iter().position(|known| known == handle).unwrap_or_else(|| {

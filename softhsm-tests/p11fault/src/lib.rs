@@ -16,7 +16,7 @@
 //! `P11FAULT_LOG` names a file, the name of each faulted function is appended to it. A `device` line makes the real
 //! module emulate that device (see the `device` module).
 //!
-//! Does: PKCS#11 2.40, as `C_GetFunctionList` gives it. Does not: belong in any program that is not a test.
+//! The module offers the PKCS#11 2.40 interface through `C_GetFunctionList`. Use it only in tests.
 #![expect(
     unsafe_code,
     reason = "a C interface is called and offered; the unsafe part is `table`, `output` and `device`"

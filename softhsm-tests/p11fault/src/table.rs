@@ -1,4 +1,7 @@
 //! The PKCS#11 2.40 function table. Each entry wraps the real module's function.
+//!
+//! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
+//! forwarded to.
 
 use crate::output::Output::{self, Attributes, Bytes, Fixed, Handle, Handles, Nothing};
 use crate::rules;

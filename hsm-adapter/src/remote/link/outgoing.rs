@@ -1,5 +1,7 @@
 //! Outgoing frames to the process. A frame that the socket does not accept immediately is queued, and another thread
 //! sends it.
+//!
+//! The process is `hsmd`, the child process that loads the HSM vendor's PKCS#11 library (the module).
 
 use crate::wire::{FRAME_MAX_BYTES, Frame};
 use parking_lot::{Condvar, Mutex};

@@ -1,4 +1,6 @@
 //! The state of the module's process: callers get its connection from here, and operators its status.
+//!
+//! The process is `hsmd`, the child process that loads the HSM vendor's PKCS#11 library (the module).
 
 use super::super::RemoteConfig;
 use super::super::link::Link;

@@ -1,5 +1,7 @@
 //! The fields common to all events of a request: the client, the action and the payments. They are read from the
 //! intent, which may have been logged a day earlier.
+//!
+//! A movement is one payment of a request: an amount of an asset to one payee.
 
 use crate::event::{Audience, EventDraft, members};
 use crate::kind::Kind;
@@ -20,8 +22,8 @@ const MOVEMENTS_MAX: usize = 100;
 /// Maximum number of requests that a reader caches. A request's log entries are usually close together.
 const CACHE_MAX: usize = 256;
 
-/// `STEP_LEAVES` is the number of a write batch's log entries to search for the intent and its decision.
-/// `INTENT_BEFORE` is the distance from an intent to its `waiting` entry.
+/// `BATCH_ENTRIES` is the number of a write batch's log entries to search for the intent and its decision.
+/// `INTENT_BEFORE` is the number of entries by which an intent precedes its `ApprovalPending` entry.
 const BATCH_ENTRIES: u32 = 4;
 const INTENT_BEFORE: u64 = 2;
 

@@ -1,4 +1,8 @@
 //! Events for velocity limits that are exhausted or nearly so, based on this node's view when it decided a request.
+//!
+//! An event draft is an event that has no ID or log position yet. Its subject is the CloudEvents `subject`, and its
+//! instance distinguishes it from other events of the same type and subject. One audit log entry can produce several
+//! events, and an event's slot is its number within that entry.
 
 use crate::event::EventDraft;
 use crate::kind::Kind;
@@ -27,7 +31,7 @@ pub(super) fn alerts(buckets: &[BucketSnapshot], is_permitted: bool) -> Vec<Limi
 fn alert(number: u32, bucket: &BucketSnapshot, is_permitted: bool) -> Option<LimitAlert<'_>> {
     let BucketSnapshot { used: taken, amount, max, available_at, .. } = *bucket;
     let used = taken.saturating_add(amount);
-    // A permit is logged before budget is reserved. If there is not enough, a denial follows.
+    // The decision to permit a request is logged before budget is reserved. If there is not enough, a denial follows.
     let is_near = used <= max && percent(used, max) >= NEAR_PERCENT && percent(used, max) > percent(taken, max);
     match available_at {
         Some(_) if !is_permitted => Some(LimitAlert { kind: Kind::LimitReached, number, bucket, used: taken }),
@@ -36,7 +40,7 @@ fn alert(number: u32, bucket: &BucketSnapshot, is_permitted: bool) -> Option<Lim
     }
 }
 
-/// Rounded down, and at most 100.
+/// Returns `part` as a percentage of `whole`, rounded down and capped at 100.
 fn percent(part: u128, whole: u128) -> u128 {
     let exact = part.checked_mul(100).and_then(|part| part.checked_div(whole));
     exact.or_else(|| part.checked_div(whole / 100)).unwrap_or(100).min(100)

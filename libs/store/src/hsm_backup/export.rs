@@ -1,4 +1,8 @@
 //! Reads keys and pages as backups hold them. The caller holds one transaction over all of it.
+//!
+//! A backup page is a file that holds a bounded number of a token domain's rows. An image is a key, page or row in the
+//! form that backups store. A key copy is a key that the HSM has wrapped for the recovery key. In the SQL, `changes`
+//! counts the changes to a key or page, and `saved` is the count that its backup file includes.
 
 use crate::read::{self, number};
 use crate::sql::{all, column, damaged, first};

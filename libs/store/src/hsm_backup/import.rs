@@ -1,4 +1,9 @@
 //! Restores rows from a backup. The schema's constraints reject data that no node could have stored.
+//!
+//! A backup page is a file that holds a bounded number of a token domain's rows. An image is a key, page or row in the
+//! form that backups store. A key copy is a key that the HSM has wrapped for the recovery key. In the SQL, a key's
+//! `state` is 1 (filling: a new index key whose fingerprints are still being computed), 2 (current), 3 (previous) or 4
+//! (destroyed).
 
 use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};

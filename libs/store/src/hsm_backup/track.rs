@@ -1,4 +1,9 @@
 //! Tracks the changes that are not backed up yet, in the same transaction as each change.
+//!
+//! A backup page is a file that holds a bounded number of a token domain's rows. A new or changed row takes the next
+//! slot on the last page. Its former page is marked as outdated, and is compacted later. Rows that existed before
+//! tracking began are backfilled, with `older_kind` and `older_after` as the cursor. A bucket here counts the card
+//! tokens that preserve the same digits of their card numbers. It is unrelated to limit buckets.
 
 use crate::read;
 use crate::sql::{all, column, first, run};

@@ -1,5 +1,7 @@
 //! The body of a journal entry: SQL statements with their values, or a migration. A follower need not know either in
 //! advance, so one that runs an older release also stays up to date.
+//!
+//! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
 use crate::migrate;
 use crate::sql::{damaged, sqlite_error};

@@ -63,7 +63,7 @@ fn copy(from: &Connection, to: &mut Connection) -> Result<(), StoreError> {
     // Copy all pages in one call, which is one read transaction. An incremental copy would restart after each commit.
     match Backup::new(from, to).and_then(|backup| backup.step(-1)).map_err(sqlite_error)? {
         StepResult::Done => Ok(()),
-        _ => Err(StoreError::Unavailable { detail: "the file is in use, and was not copied".into() }),
+        _ => Err(StoreError::Unavailable { detail: "the store's SQLite file is in use, and was not copied".into() }),
     }
 }
 

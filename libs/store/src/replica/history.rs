@@ -1,4 +1,6 @@
 //! The tables `replica` and `term`: which entries of a journal a file has.
+//!
+//! The journal is the ordered log of the store's changes, which a node's replicas share in PostgreSQL.
 
 use super::{Position, ReplicationStatus, Term};
 use crate::read::{log_size, number};

@@ -1,7 +1,12 @@
 //! The total units reserved in a limit bucket, counting each claimant's largest reservation. The sum is maintained
 //! incrementally, so that no write needs to read the whole bucket.
+//!
+//! In the SQL, `line` is a limit bucket and a `claim` row is one reserved range. `once` is the claimant's exclusion
+//! key, which identifies the one-time event that the reservation covers. `first` and `last` are the times at which the
+//! reservation was first and last issued. The horizon is the span, derived from the limit's window, within which two
+//! reservations count against the same budget.
 
-use super::{all_ranges as pieces, counts_from, group_ranges, of_claimant};
+use super::{all_ranges, counts_from, group_ranges, of_claimant};
 use crate::sql::{all, column};
 use rusqlite::{Connection, Params, params};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +17,7 @@ use tally_ports::store::StoreError;
 /// Computes the sum with one scan of the whole bucket.
 pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError> {
     let mut requests: BTreeMap<Digest, u128> = BTreeMap::new();
-    for voted in group_ranges(pieces(c, bucket)?) {
+    for voted in group_ranges(all_ranges(c, bucket)?) {
         let units = voted.units();
         let largest = requests.entry(voted.claimant.exclusion_key).or_default();
         *largest = units.max(*largest);

@@ -1,4 +1,8 @@
 //! The progress of rotations and imports.
+//!
+//! A rotation moves a token domain's rows to a new data key or index key, in card token order. Its cursor `after` is
+//! the last card token processed. An import loads card numbers in bulk, and its cursor counts the input lines
+//! processed.
 
 use super::live_domain;
 use crate::sql::{column, damaged, first, run};

@@ -1,4 +1,7 @@
-//! Making, suspending and deleting domains.
+//! Creates, suspends and deletes token domains.
+//!
+//! In the SQL, a token domain's `state` is 1 (active), 2 (suspended) or 3 (deleted). A key's `state` is 2 if it is
+//! current and 4 if it is destroyed.
 
 use super::{find, in_state, live_domain};
 use crate::sql::{column, first, run};

@@ -1,5 +1,12 @@
 //! Stores new card tokens atomically. On a conflict, none is stored and the error has a reason for each conflicting
 //! one.
+//!
+//! A fingerprint is an HMAC of a card number under the token domain's index key, and is used to find the card's tokens.
+//! Its `scope` column is the subject's ID if the domain reuses card tokens per subject, and 0 otherwise. Its `draw`
+//! column numbers the tokens of one card in a domain that does not reuse them, and is 0 otherwise. A bucket here counts
+//! the card tokens that preserve the same digits of their card numbers. It is unrelated to limit buckets. In the SQL, a
+//! key's `state` is 1 (filling: a new index key whose fingerprints are still being computed), 2 (current), 3 (previous)
+//! or 4 (destroyed).
 
 use super::{Domain, active_domain};
 use crate::hsm_backup::track;

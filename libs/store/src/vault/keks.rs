@@ -1,4 +1,8 @@
 //! KEKs of token domains, and the keys queued for destruction in the HSM.
+//!
+//! The table `doomed_key` is the destruction queue. A sealing KEK encrypts data keys with AES-GCM. A wrapping KEK wraps
+//! them with AES-KW, so that they are unwrapped only inside the HSM. In the SQL, a key's `state` is 1 (filling: a new
+//! index key whose fingerprints are still being computed), 2 (current), 3 (previous) or 4 (destroyed).
 
 use super::enum_column;
 use crate::read::number;

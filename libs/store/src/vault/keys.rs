@@ -1,4 +1,10 @@
 //! A token domain's keys: adding versions, moving rows to them, and retiring old ones.
+//!
+//! A data key encrypts card numbers, and resealing re-encrypts them under the current data key. A fingerprint is an
+//! HMAC of a card number under the token domain's index key, and is used to find the card's tokens. Its `scope` column
+//! is the subject's ID if the domain reuses card tokens per subject, and 0 otherwise. Its `draw` column numbers the
+//! tokens of one card in a domain that does not reuse them, and is 0 otherwise. In the SQL, a key's `state` is 1
+//! (filling: a new index key whose fingerprints are still being computed), 2 (current), 3 (previous) or 4 (destroyed).
 
 use super::{cursors, live_domain};
 use crate::sql::{column, first, run};

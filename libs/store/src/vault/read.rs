@@ -1,4 +1,8 @@
 //! Reads of the vault. The tokens of a deleted domain are not shown.
+//!
+//! The vault is the part of the store that holds token domains and their card tokens. A fingerprint is an HMAC of a
+//! card number under the token domain's index key, and is used to find the card's tokens. In the SQL, a token domain's
+//! `state` is 1 (active), 2 (suspended) or 3 (deleted).
 
 use super::{cursors, enum_column};
 use crate::read::{name, number};

@@ -1,4 +1,7 @@
 //! Using, suspending and shredding card tokens.
+//!
+//! Using a card token decrements its remaining uses, if they are limited. Shredding a card token erases its card data,
+//! but keeps the token's value so that it is never issued again.
 
 use super::{active_domain, live_domain};
 use crate::hsm_backup::track;

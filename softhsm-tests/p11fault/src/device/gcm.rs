@@ -1,5 +1,8 @@
 //! AES-GCM with IVs that the device makes (Thales, Luna 7 SDK reference, `CKM_AES_GCM`; AWS CloudHSM user guide,
 //! mechanisms and known issues of the PKCS#11 library).
+//!
+//! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
+//! forwarded to.
 
 use super::{Device, in_session, inward, items};
 use cryptoki_sys::*;

@@ -1,5 +1,8 @@
 //! Object emulation: templates that a device rejects, and handles that are valid in only one session (AWS CloudHSM user
 //! guide, tables of attributes; Thales, Luna 7 SDK reference, `CKM_AES_KW`).
+//!
+//! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
+//! forwarded to.
 
 use super::{Device, inward, is_unsupported, items, outward};
 use cryptoki_sys::*;
