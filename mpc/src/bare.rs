@@ -1,4 +1,4 @@
-//! A share as 32 bytes, without the state that signing needs. Backups store this form, and a dealer needs it in a
+//! A bare share is only the 32-byte secret scalar, without the other state that signing needs, such as the oblivious transfer secrets of ECDSA. Backups store this form, and a dealer needs it in a
 //! reshare.
 
 use crate::fault::{Fault, Misuse};

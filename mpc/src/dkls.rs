@@ -9,7 +9,7 @@ pub(crate) fn index(party: PartyIndex) -> Result<LibraryIndex, Fault> {
     LibraryIndex::new(party.get()).map_err(|_| Fault::Bug { what: "party index zero" })
 }
 
-/// Whether the parties named inside a message are those of the channel (S-3.20).
+/// Whether the parties named inside a message are the two ends of the authenticated channel that delivered it (S-3.20).
 pub(crate) fn check_parties(claimed: &PartiesMessage, from: PartyIndex, to: PartyIndex) -> Result<(), BadMessage> {
     let matches_channel = claimed.sender.as_u8() == from.get() && claimed.receiver.as_u8() == to.get();
     if matches_channel { Ok(()) } else { Err(BadMessage::OtherParty) }

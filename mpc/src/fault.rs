@@ -8,7 +8,7 @@ use tally_domain::PartyIndex;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The caller passed invalid arguments. The state machine is unchanged.
-    #[error("the call does not fit the session: {what:?}")]
+    #[error("invalid input to the threshold protocol: {what:?}")]
     Caller {
         /// The kind of misuse.
         what: Misuse,
@@ -54,7 +54,7 @@ pub enum Fault {
         what: Disagreement,
     },
     /// An internal error in this crate.
-    #[error("the protocol code is wrong: {what}")]
+    #[error("internal error in the threshold protocol: {what}; report this as a bug")]
     Bug {
         /// A short description that locates the error.
         what: &'static str,
@@ -69,7 +69,7 @@ pub enum Misuse {
     NotAMember(PartyIndex),
     /// This node's index is not among the key's share-holders or the signers.
     NotASigner,
-    /// The machine is done or has failed.
+    /// The state machine has already finished or failed.
     Ended,
     /// The share, key or signer set differs from the one the session started with.
     OtherKey,
@@ -79,11 +79,11 @@ pub enum Misuse {
     BadPublicKey,
     /// There is no child at this index (probability below 2^-127).
     NoSuchChild,
-    /// Only outputs of Taproot keys commit to scripts.
+    /// A Merkle root of scripts was given for a key that is not a Taproot key.
     Scripts,
-    /// ECDSA and Taproot keys sign exactly 32 bytes.
+    /// The message is not 32 bytes long, as ECDSA and Taproot require.
     DigestLength,
-    /// The partial signatures are not from exactly the signer set S.
+    /// A member of the signer set S has supplied no partial signature or seed, or a non-member has supplied a partial signature.
     NotAllOfS,
     /// A batch is empty, is too large, or does not have one presignature per input. Also used for fewer than t distinct
     /// shares.
@@ -143,7 +143,7 @@ pub enum Disagreement {
     PublicKey,
     /// The message being signed, or the one-time material used to sign it.
     Input,
-    /// The combined signature does not verify and no single part can be blamed.
+    /// The combined signature does not verify and no single partial signature can be blamed.
     Signature,
 }
 

@@ -59,7 +59,7 @@ impl Suite for Ed25519 {
     }
 }
 
-// The library turns keys and nonces to an even y when it signs and combines, as BIP-340 asks.
+// When it signs and combines, the library negates keys and nonces whose y-coordinate is odd, as BIP-340 requires.
 impl Suite for Taproot {
     const SCHEME: Scheme = Scheme::Taproot;
 

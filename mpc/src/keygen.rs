@@ -21,7 +21,7 @@ pub struct Keygen(Machine<Round>);
 pub struct KeygenOutput {
     /// This node's share. It must be encrypted and stored durably before the record is signed.
     pub share: KeyShare,
-    /// The root of the tree of keys. secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
+    /// The root public key, from which child keys are derived. secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
     pub public_key: Vec<u8>,
     /// Each party's public share, in the order of the index.
     pub public_shares: Vec<Vec<u8>>,

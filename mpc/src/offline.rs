@@ -56,7 +56,7 @@ impl Offline {
     ///
     /// # Errors
     /// [`Misuse::NotASigner`] when the share's party is not in `signers`; [`Misuse::OtherKey`] when the set does not
-    /// fit the key.
+    /// consist of exactly t of the key's n parties.
     pub fn start<R: CryptoRng + ?Sized>(
         share: &KeyShare,
         signers: &SignerSet,
@@ -145,7 +145,7 @@ impl Offline {
 }
 
 impl Presignature {
-    /// The hash that votes bind to a digest (S-3.4). It covers R or the commitment list, S and the session ID. Every
+    /// The hash that votes bind to a digest (S-3.4). It covers the ECDSA nonce point R or FROST's commitment list, the signer set and the session ID. Every
     /// signer computes it from its own state, so mismatched presignatures have different bindings.
     pub fn binding(&self) -> Digest {
         self.binding

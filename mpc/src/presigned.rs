@@ -1,12 +1,12 @@
 //! Presignatures that are made before anybody asks for a signature.
 //!
-//! An attacker who knows R before choosing the digest or path can forge ECDSA signatures (RUSTSEC-2025-0127). To
+//! An attacker who knows the nonce point R before choosing the digest or path can forge ECDSA signatures (RUSTSEC-2025-0127). To
 //! prevent this, R is shifted by a value that nobody knows until that choice is made (Groth and Shoup, ePrint
 //! 2021/1330). Each member commits to a [`Seed`] with the presignature, and reveals it only after assigning the
 //! presignature to one request. One honest seed makes the shift unpredictable. The last member to reveal can abort,
 //! but cannot change its seed.
 //!
-//! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). It takes the same steps.
+//! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). FROST signers still commit to seeds and reveal them.
 
 use crate::batch::Presignatures;
 use crate::fault::{BadMessage, Fault, Misuse};
@@ -56,7 +56,7 @@ impl Presigned {
     /// Joins presignature i with this member's seed i, and with every signer's commitment i.
     ///
     /// # Errors
-    /// [`Misuse::Count`] unless the three lists fit each other.
+    /// [`Misuse::Count`] unless every presignature has exactly one seed and a commitment from each signer, and this member's commitments match its seeds.
     pub fn from_batch(
         presignatures: Presignatures,
         scheme: Scheme,

@@ -2,11 +2,10 @@
 //! (`docs/adr/0021-one-protocol-for-new-shares.md`).
 //!
 //! Round 1 is verifiable secret redistribution (Desmedt and Jajodia 1997; Wong, Wang and Wing 2002), in `dealing`.
-//! FROST needs no more. For DKLs23 it takes the place of round 1 of key generation, whose rounds 2 and 3 then set up
-//! all OT anew.
+//! In it, at least t old holders (the dealers) split their shares among the new holders. FROST needs only this round. DKLs23 continues with rounds 2 and 3 of key generation, which create new oblivious transfer (OT) state.
 //!
-//! No round echoes the dealers' commitments. They are in the transcript, and the new shares count only when all holders
-//! have signed one record.
+//! No round checks that all holders received the same commitments from the dealers. Instead, the commitments are in the transcript, and the new shares count only when all holders
+//! have signed the same key record, which includes the transcript.
 
 mod dealing;
 

@@ -8,7 +8,7 @@ use tally_domain::{
     Threshold,
 };
 
-/// Version of both protocols, hashed into every session id. Nodes of different versions never share a session.
+/// Version of the threshold protocols, hashed into every session id. Nodes of different versions never share a session.
 const PROTOCOL_VERSION: u64 = 1;
 
 /// The protocol that a session runs.

@@ -1,4 +1,4 @@
-//! The form of messages between parties: version, round, a 32-byte binding, then the body. One decoder for all of them.
+//! The form of messages between parties: version, round, a 32-byte binding, then the body. The binding is a hash of the session, protocol, round, sender and receiver. All protocols use this format.
 
 use crate::fault::{BadMessage, Fault};
 use crate::session::SessionId;
@@ -17,7 +17,7 @@ pub const HEADER_BYTES: usize = 2 + 32;
 /// First byte of every message.
 const VERSION: u8 = 1;
 
-/// Which machine a message belongs to.
+/// The protocol that a message belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     KeygenDkls,

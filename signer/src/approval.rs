@@ -194,7 +194,7 @@ impl<'a> ApprovalQuery<'a> {
         }
     }
 
-    /// Returns the write batch that records the request as pending approval at this node.
+    /// Returns the write batch that records the request as pending approval at this node. `owner` is the node that the client sent the request to.
     pub fn pending_batch(&self, bundle: &Bundle, owner: &NodeName, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         use prost::Message as _;
         let (intent, summary) = (self.verified.intent(), self.summary(bundle).digest);
@@ -241,8 +241,7 @@ pub fn verdict_batch(approval: &Approval, envelope: &Envelope, boot: &BootIdenti
     }
 }
 
-/// Adds a guard to a write batch, so that the store refuses it if an approver has rejected the request by then. Votes
-/// and releases need no guard, because the store checks them itself.
+/// Adds a guard to a write batch, so that the store refuses it if an approver has rejected the request by then. Writes of votes and partial signatures need no guard, because the store checks them itself.
 #[must_use]
 pub fn unless_rejected(mut batch: WriteBatch, intent: &Intent) -> WriteBatch {
     let (tenant, request) = (intent.tenant.clone(), intent.request_id);

@@ -2,8 +2,8 @@
 //!
 //! The outcome of an oblivious transfer (OT) check of threshold ECDSA depends on a secret that lasts for the key's
 //! epoch. A failed check bans the peer, but a node that goes down before the ban is stored forgets it. So a session
-//! puts a *mark* on the disk before its first check, and each start counts the marks that it finds as an
-//! *interruption*. After [`INTERRUPTIONS_MAX`] of them the peer is *blocked* for the key until the key has new shares.
+//! writes a *pending-check marker* to disk before its first check. When the node starts, it counts leftover markers as an
+//! *interruption*. After [`INTERRUPTIONS_MAX`] interruptions, the peer is *blocked* for the key until the key has new shares.
 
 use crate::host::Host;
 use crate::session::Members;
@@ -34,7 +34,7 @@ pub fn check_not_blocked(host: &impl Host, record: &KeyRecord, peer: &NodeName) 
     if has_ot_checks(record.scheme) { host.check_not_blocked(record, peer) } else { Ok(()) }
 }
 
-/// Returns the write that marks a session, if the key's scheme has OT checks. It must be durable before the session
+/// Returns the write of a session's pending-check marker, if the key's scheme has OT checks. It must be durable before the session
 /// runs.
 pub(crate) fn mark_check_pending<H: Host>(
     host: &H,

@@ -26,7 +26,7 @@ use tally_ports::store::WriteBatch;
 /// The stage's name in errors and metrics.
 pub const STAGE: &str = "direct";
 
-/// A signer's vote and its seed.
+/// A signer's vote, and the random seed that it now reveals to re-randomise the presignature.
 #[derive(Debug, Clone)]
 pub struct Offer {
     /// The vote, which is on the sender's disk.
@@ -44,7 +44,7 @@ pub struct Reply {
     pub partial: Vec<u8>,
 }
 
-/// Whether a request is eligible for direct signing. It must have no limit, because voting before the member agrees
+/// Whether a request is eligible for direct signing. No velocity limit may apply to it, because voting before the member agrees
 /// would reserve budget for a request that may be refused. It must have no approvals, because those are written before
 /// a vote. It must have two signers, because a third would need the second one's vote.
 pub(crate) fn is_eligible(permit: &Permit) -> bool {

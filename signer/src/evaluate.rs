@@ -31,7 +31,7 @@ use tally_tokenization::{DomainSpec, TokenCall};
 pub enum ApprovalInput<'a> {
     /// No approvals or rejections.
     None,
-    /// Signed approvals or rejections of the intent with this digest. Those that do not count are reported as void.
+    /// Signed approvals or rejections of the intent with this digest. Those that do not count are reported as invalid.
     Signed(Digest, &'a [Envelope]),
     /// Assumes that these approvers have signed, under any bundle.
     Assumed {
@@ -51,13 +51,13 @@ pub struct Evaluation {
     pub decision: Decision,
     /// The charges on limits.
     pub charges: Vec<Charge>,
-    /// The owner that the intent's limit reservations would have.
+    /// The claimant under which the intent's limit reservations would be recorded.
     pub claimant: Claimant,
     /// The names of the charged limit buckets.
     pub buckets: Vec<NamedBucket>,
     /// The approvers to ask, sorted by name. Empty if the decision needs no approval.
     pub approvers: Vec<ApproverName>,
-    /// The signed approvals and rejections, each with a reason if it is void.
+    /// The signed approvals and rejections, each with a reason if it is invalid.
     pub verdicts: Vec<(Approval, Option<InvalidApproval>)>,
 }
 
@@ -179,7 +179,7 @@ fn check_scope_owner(intent: &Intent, scope: &Scope, owns: bool) -> Result<(), R
     }
 }
 
-/// Returns the approvals that count, and every signed approval or rejection with a reason if it is void.
+/// Returns the approvals that count, and every signed approval or rejection with a reason if it is invalid.
 fn count_verdicts(
     approval_input: ApprovalInput<'_>,
     intent: &Intent,
@@ -208,7 +208,7 @@ fn count_verdicts(
     (Approvals::collect(bundle, &subject, &valid, now), verdicts)
 }
 
-/// Returns the owner that a signed intent's limit reservations would have under this bundle.
+/// Returns the claimant under which this bundle would record the intent's limit reservations.
 fn claimant(intent: &Intent, key: KeyView<'_>, bundle: &Bundle, charges: &[Charge]) -> Claimant {
     let request = Claimant::of_intent(&intent.tenant, intent.request_id, &intent.digest());
     let signs = intent.action == Action::Sign && !charges.is_empty();

@@ -1,7 +1,7 @@
 //! Fencing of nodes that were restored from an older copy of their state. Such a node has lost votes and could cast
-//! conflicting ones. Peers store the state that a node has reported and signed, and fence it if a heartbeat shows less.
+//! conflicting ones. Peers store the state that a node has reported and signed, and fence it if a heartbeat lacks some of that state.
 //! They also return the node's own signatures to it, and it stops if one covers state that it lacks. A node never stops
-//! on a peer's assertion alone (S-3.5, S-3.6).
+//! on a peer's assertion alone (S-3.5, S-3.6). In this module, a *start* is one run of a node, identified by its incarnation number and boot key.
 
 use std::fmt;
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -36,7 +36,7 @@ pub struct PeerRecord {
     /// Its last starts, oldest first, at most [`STARTS_MAX`].
     #[prost(message, repeated, tag = "2")]
     pub starts: Vec<StartBody>,
-    /// The [`Acceptance`] of this node's operator, until the peer has it in its log.
+    /// The encoded [`Acceptance`] with which this node's operator readmitted the peer despite its lost state. It is stored until the peer has logged it.
     #[prost(bytes = "vec", tag = "3")]
     pub pending_acceptance: Vec<u8>,
     /// Digest of the last acceptance of this node by the peer's operator, which is in this node's log.
@@ -114,7 +114,7 @@ impl fmt::Display for LostState {
     }
 }
 
-/// Finds state that a node has signed but no longer has. Read `own` after receiving `signed`, because all state is on
+/// Finds state that a node has signed but no longer has. Read `current` after receiving `signed`, because all state is on
 /// disk before it is signed.
 pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Option<LostState> {
     let other = |cert: &&BootCert| cert.incarnation >= own.start.incarnation && Start::of(cert) != own.start;
@@ -280,8 +280,7 @@ impl PeerRecord {
         }
     }
 
-    /// Records the certificate of a start that conflicts with the last one. It is sent to both nodes that run under the
-    /// name.
+    /// Records the certificate of a start that conflicts with the last one. The certificate is sent to both copies of the peer, so that each can detect the other.
     pub fn record_conflicting_start(&mut self, envelope: &Envelope) {
         self.signed.boot_certs.truncate(1);
         if !self.signed.boot_certs.contains(envelope) {
@@ -302,7 +301,7 @@ impl PeerRecord {
     }
 }
 
-/// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen later state of it. It
+/// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen state that the node has lost. It
 /// also may if the node and the peers whose operators have accepted it form a majority. The other peers still refuse it
 /// until their operators accept it too.
 pub fn may_resume<'a>(peers: impl Iterator<Item = &'a PeerRecord>, nodes: usize) -> bool {

@@ -1,7 +1,7 @@
 //! Freezing and unfreezing keys. A single node can impose a freeze that its policy permits. Lifting a freeze takes a
 //! majority of nodes, each of which decides independently.
 //!
-//! A freeze takes effect as soon as it is durable, even for running sessions. Every vote, release and completion checks
+//! A freeze takes effect as soon as it is durable, even for running sessions. Every write of a vote, a partial signature or a new result checks
 //! for freezes in its own write batch ([`unless_frozen`]).
 
 pub use crate::freeze_ledger::{Freezes, SignedFreeze};
@@ -132,7 +132,7 @@ pub fn unfreeze_batch(
     WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
 }
 
-/// Checks a request that uses no key. It must have the fixed purpose, name `key`, and be valid now.
+/// Checks a request that uses no key. By convention it must have the purpose `Message`, name `key`, and be valid now.
 pub(crate) fn check_keyless(
     intent: &Intent,
     key: Option<KeyName>,

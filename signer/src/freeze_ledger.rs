@@ -93,8 +93,7 @@ impl Freezes {
     }
 
     /// Refuses another freeze from a node that has too many active ones. Key freezes and cluster freezes have separate
-    /// quotas, so the cluster can still be frozen when the key quota is used up. The node's `former` machines are also
-    /// counted separately, so that their keys cannot exhaust the current machine's quota.
+    /// quotas, so the cluster can still be frozen when the key quota is used up. `former` says that the freeze comes from a machine that has since been replaced. Such freezes are also counted separately, so that an old identity key cannot exhaust the current machine's quota.
     ///
     /// # Errors
     /// `OVERLOADED`.

@@ -1,5 +1,5 @@
 //! The interface between the logic in [`lead`](crate::lead) and [`member`](crate::member) and the node that runs it.
-//! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with packets, a journal and a seed
+//! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with a simulated network, a simulated disk and seeded randomness
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
 use crate::boot::BootIdentity;
@@ -32,7 +32,7 @@ pub type KeyWithState = (Arc<KeyRecord>, KeyState);
 pub trait Host {
     /// An exclusive lock on a request at this node.
     type Guard;
-    /// An open session's inbox.
+    /// The queue of incoming messages of an open session.
     type Inbox;
 
     /// This node's identity for the current start.
@@ -95,7 +95,7 @@ pub trait Host {
     fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal>;
     /// This node's attempts at a request, in order.
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal>;
-    /// The other nodes' commitments for a request, as received in state sync.
+    /// The intent and attempts that other nodes had recorded under this request ID, as received in state sync.
     fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;

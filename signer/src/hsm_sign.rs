@@ -126,10 +126,10 @@ impl Operation for HsmSignRequest {
 }
 
 impl ClearedPermit<HsmSignRequest> {
-    /// Accepts the HSM's signatures, one per job. If any fails to verify under the recorded key, none is released.
+    /// Accepts the HSM's signatures, one per job. If any fails to verify under the recorded key, none is returned.
     ///
     /// # Errors
-    /// `HSM` when it does not verify; `INTERNAL` when it does not fit the transaction.
+    /// `HSM` if a signature does not verify; an internal error if the signed transaction cannot be assembled.
     pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<HsmSignResult, Refusal> {
         let (_, subject, work) = self.into_parts();
         verified_result(subject, &work.task().rule, signatures)
@@ -187,7 +187,7 @@ impl HsmSignResult {
         )
     }
 
-    /// The write that answers the request.
+    /// The write that stores the result under the request ID.
     pub fn write(&self, now: UnixMillis) -> Write {
         complete(self.subject.intent(), self.to_bytes(), now)
     }

@@ -76,7 +76,7 @@ impl VerifiedIntent {
     }
 }
 
-/// Checks size, client, cluster, tenant and signature, and reads the intent strictly. Every node keeps and logs the
+/// Checks size, client, cluster, tenant and signature, and accepts only the canonical encoding of the intent. Every node keeps and logs the
 /// intent's plain text, so an intent with a card number in it is refused before anything is written.
 ///
 /// # Errors
@@ -91,7 +91,7 @@ pub fn verify_intent(bundle: &Bundle, envelope: Envelope) -> Result<VerifiedInte
     if intent.tenant != client.tenant {
         return Err(Reason::Acl.into());
     }
-    // Nodes of the first release cannot read such an intent.
+    // Nodes that run the first software version cannot read an intent with attestations (`statements`).
     if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
         return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
     }

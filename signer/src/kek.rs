@@ -44,7 +44,7 @@ impl<'a> KekView<'a> {
         found.ok_or_else(|| Refusal::new(Reason::KekVersionUnknown).with("version", number.to_string()))
     }
 
-    /// Checks that an intent comes from the KEK's tenant, is for this KEK at this home, and is valid now. Every call to
+    /// Checks that an intent comes from the KEK's tenant, is for this KEK at its home node, and is valid now. Every call to
     /// a KEK begins with this.
     pub(crate) fn check(
         &self,
@@ -112,8 +112,7 @@ pub enum KekPlan {
 
 impl ClearedPermit<PlannedKekChange> {
     /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the KEK is
-    /// frozen by commit time. `version` is the version after the change. A new version may have a `transfer` for the
-    /// standby HSM.
+    /// frozen by commit time. `version` is the version after the change. For a new version, `standby_copy` is its key material encrypted for the node's standby HSM, if there is one.
     pub fn batch(
         &self,
         version: &KekVersion,

@@ -40,7 +40,7 @@ pub struct KeygenInputs {
     pub members: Members,
 }
 
-/// The key, certified by all, and durable here.
+/// A key whose record all n nodes have signed, and which this node has stored durably.
 #[derive(Debug)]
 pub struct CreatedKey {
     /// The key's record.
@@ -138,7 +138,7 @@ impl KeygenSession {
         (self.stage_name(), missing.into_iter().filter_map(|p| self.start.members.name(p)).collect())
     }
 
-    /// Ends the session. A pending share stays: the certificate may exist at another node, and then completes it.
+    /// Ends the session. A pending share is not deleted, because another node may have all n signatures. The key is activated here when that certificate arrives.
     pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
         // No ban: there is no share yet that a failed check could leak, and the key does not exist.
         Failure::without_ban(error, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)

@@ -15,7 +15,7 @@ pub trait Operation {
     /// A readable summary of the request, for the audit log.
     fn summary(&self, intent: &Intent, bundle: &Bundle) -> String;
 
-    /// The digest that names the work in votes on limits.
+    /// The digest that identifies the operation in votes on velocity limits.
     fn digest(&self, verified: &VerifiedIntent) -> Digest {
         verified.digest()
     }
@@ -31,13 +31,13 @@ pub trait Operation {
     }
 }
 
-/// Facts of a call that rules may use but only the home node can know. They must agree with the intent where it states
+/// Facts of a key wrapping call that rules may use but only the home node can know. They must agree with the intent where it states
 /// them too. No charge depends on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FactsFromHome {
     /// Length of the plaintext.
     pub bytes: usize,
-    /// The version that wraps the data, or for an unwrap the one that wrapped it.
+    /// The KEK version that wraps the data, or for an unwrap the one that wrapped it.
     pub version: KekNumber,
 }
 

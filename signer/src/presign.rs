@@ -130,7 +130,7 @@ pub async fn join<H: Host>(
     prepare(host, leader, record, set, params).await
 }
 
-/// Takes the leader's single refill slot in the pool and opens the session. Writes a pending-check marker if the
+/// Opens the session, unless this leader already has one that refills the pool. Writes a [pending-check marker](crate::checks) if the
 /// session checks peer messages.
 async fn prepare<H: Host>(
     host: &H,

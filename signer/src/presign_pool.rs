@@ -260,7 +260,7 @@ impl Pool {
     }
 }
 
-/// A leader's refill slot, released on drop.
+/// The right to add one batch of presignatures for a leader. That leader cannot start another refill until this is dropped.
 pub struct RefillSlot {
     pool: Arc<Pool>,
     scope: PoolScope,

@@ -56,7 +56,7 @@ pub enum AttemptOutcome {
         /// The quorum certificate that authorized the release.
         certificate: QuorumCertificate,
     },
-    /// A promise never to release.
+    /// The node's signed promise never to release its partial signature for this attempt.
     Abandoned(SignedMessage),
 }
 
@@ -76,7 +76,7 @@ pub enum RecoveryAction {
     Start {
         /// Number of the new attempt.
         attempt: Attempt,
-        /// For each earlier attempt, a promise of a node that it needed.
+        /// For each earlier attempt, the promise of one of its signers never to release a partial signature.
         abandonments: Vec<SignedMessage>,
     },
     /// An attempt may still complete at nodes that did not answer.

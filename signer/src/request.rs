@@ -3,7 +3,7 @@
 //!
 //! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and
 //! evaluates the policy. Its write batches are built by methods of `ClearedPermit<A>`. No batch can therefore exist
-//! without a policy permit and the clearance of every limit. Only threshold signing takes a different path after the
+//! without the policy's permission and the clearance of every limit. Only threshold signing takes a different path after the
 //! decision: see [`crate::admit::Permit`].
 
 pub use crate::operation::Operation;
@@ -89,7 +89,7 @@ impl<A: Operation> Permit<A> {
         &self.work
     }
 
-    /// Returns the charged work by value, for a voter, which does not start it.
+    /// Returns the charged work by value, for a node that only votes on its limits and does not carry it out.
     pub fn into_work(self) -> HomeWork {
         self.work
     }
@@ -121,7 +121,7 @@ pub struct ClearedPermit<A> {
 }
 
 impl<A> ClearedPermit<A> {
-    /// Takes the request apart, for work that must happen only once.
+    /// Consumes the permit and returns its parts, so that the operation cannot be carried out twice.
     pub(crate) fn into_parts(self) -> (VerifiedIntent, A, HomeWork) {
         let Permit { verified, operation, work } = self.permit;
         (verified, operation, work)

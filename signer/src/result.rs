@@ -155,7 +155,7 @@ impl SignResult {
     /// The request's content with the signatures in it, for a result that has a `format`.
     ///
     /// # Errors
-    /// `INTERNAL` when they are not for that content.
+    /// `INTERNAL` if the signatures do not belong to that content.
     pub fn assemble(&self, content: &[u8]) -> Result<Assembled, Refusal> {
         let signatures = self.iter_signatures().map(|(wire, public_key, signed_bytes)| ProducedSignature {
             public_key,
@@ -202,8 +202,7 @@ fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u
 /// Builds the result from signatures, one for each job.
 ///
 /// # Errors
-/// `INTERNAL` when one is missing, does not verify under its derived key, or does not fit the transaction: then nothing
-/// is returned or stored.
+/// `INTERNAL` if a signature is missing, does not verify under its derived key, or cannot be inserted into the transaction. Nothing is then returned or stored.
 pub fn build(
     subject: &SignRequest,
     rule: &str,
@@ -249,7 +248,7 @@ fn build_with(
 /// Combines the stored partials of an earlier attempt into the request's result.
 ///
 /// # Errors
-/// `SESSION_ABORTED` when they do not make every signature.
+/// `SESSION_ABORTED` if the partials do not combine into a valid signature for every job.
 pub fn combine(
     subject: &SignRequest,
     vote: &VoteBody,
@@ -275,7 +274,7 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| bad())?;
     let certificate = result.certificate.clone().ok_or_else(bad)?;
-    // The signers may have been replaced since. Their keys alone cannot forge a result, because the signature must
+    // The signers may have been replaced since. Their old identity keys alone cannot forge a result, because the signature must
     // verify too.
     let verified =
         roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));

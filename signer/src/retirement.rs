@@ -143,7 +143,7 @@ impl ClearedPermit<RetirementRequest> {
     /// Signs this node's vote. Also returns the write batch that must be durable before the vote is sent.
     ///
     /// The vote is this node's part of the result, so it is stored like a released partial signature. The store refuses
-    /// it after a rejection or cancellation, and a later cancellation sees that it has been released.
+    /// it after a rejection or cancellation, and a later cancellation sees that the vote may already have been sent.
     pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
         let vote = self.vote();
         let (message, body) = (vote.sign(boot.key(), boot.cert()), vote.to_bytes());

@@ -27,7 +27,7 @@ pub(crate) const QUORUM: &str = "quorum";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PersistId(pub u32);
 
-/// An action that the driver carries out for a session.
+/// An action that a session asks of its driver, the code in the node or simulator that performs I/O for it.
 #[derive(Debug)]
 pub enum Action<R> {
     /// Send to a member over the authenticated channel.
@@ -184,7 +184,7 @@ impl SessionError {
         Self::PeerAborted { from: from.clone(), reason: reason.chars().take(32).collect() }
     }
 
-    /// The reason and facts for the caller.
+    /// The error code and metadata for the caller.
     pub fn refusal(&self, name: impl Fn(PartyIndex) -> Option<NodeName>) -> Refusal {
         match self {
             Self::Fault(fault) => fault_refusal(fault, name),
@@ -194,7 +194,7 @@ impl SessionError {
                 .with("detail", what),
             Self::Mismatch { stage } => Refusal::new(Reason::SessionAborted)
                 .with("round", *stage)
-                .with("detail", "the nodes in the session saw different messages"),
+                .with("detail", "the nodes in the session saw different messages; retry the request"),
             Self::Silent { missing, stage } => {
                 let names: Vec<_> = missing.iter().map(NodeName::as_str).collect();
                 let reason = if *stage == QUORUM { Reason::Voters } else { Reason::Signers };
@@ -281,8 +281,7 @@ fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -
 
 /// Returns the write batch for a failed check, which bans the message's sender and logs the ban (S-3.15). A crash
 /// inside a check reveals as much to a peer as a failure (S-3.16), so it also causes a ban. Input validation ensures
-/// that no honest message crashes the library. If several members may have caused the crash, none is banned, and it is
-/// counted against each.
+/// that no honest message crashes the library. If several members may have caused the crash, none is banned, and an [interrupted check](crate::checks) is counted against each of them.
 pub(crate) fn failed_check_batch(
     error: &SessionError,
     key: &KeyName,

@@ -4,7 +4,7 @@
 //! admit -> plan -> session (new shares beside the old) -> votes -> switch -> erase
 //! ```
 //!
-//! Up to its vote a node has promised nothing, and the old shares sign until the switch.
+//! A node is not bound to the new shares until it votes for them, and signs with the old shares until it switches to the new epoch. A *holder* is a node with a share. A *dealer* is an old holder that splits its share among the new ones.
 
 pub mod plan;
 pub mod session;

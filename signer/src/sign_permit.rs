@@ -65,7 +65,7 @@ impl SignRequest {
         self.jobs.digest()
     }
 
-    /// Id of the effect that this request can cause only once, if there is one.
+    /// The ID of the effect that this request can cause only once, if any, such as using an EVM account's nonce.
     fn derive_exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || sender(&self.record, self.intent());
         exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
@@ -103,7 +103,7 @@ fn owned_key<'a>(
     owned_key.ok_or_else(|| Reason::KeyNotFound.into())
 }
 
-/// This node's permission for a signature, with the rule and the bundle that gave it. Only [`admit_sign`] mints it.
+/// This node's permission for a signature, with the rule and the bundle that gave it. Only [`admit_sign`] creates it.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Permit {
@@ -145,7 +145,7 @@ impl Permit {
         self.subject.exclusion_key
     }
 
-    /// The owner of this request's limit reservations.
+    /// The claimant under which this request's limit reservations are recorded.
     pub fn claimant(&self) -> Claimant {
         let intent = self.subject.intent();
         let request = Claimant::of_intent(&intent.tenant, intent.request_id, &self.subject.verified.digest());

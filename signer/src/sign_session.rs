@@ -5,7 +5,7 @@
 //! Hello -> Offline -> (vote durable) -> Voting -> (partial durable) -> Combining -> (result durable) -> done
 //! ```
 //!
-//! With a stored presignature, the hello messages reveal its seeds and `Offline` is skipped.
+//! In `Hello` the members exchange fresh randomness, and in `Offline` they generate the presignatures. With a presignature from the pool, the hello messages reveal the seeds that re-randomise it, and `Offline` is skipped.
 
 mod attempt;
 mod stage;
@@ -219,7 +219,7 @@ impl SignSession {
         }
         let (echo, session) = (wire::echo(hellos), context(&self.start, hellos.clone()).id());
         if let Some(presigned) = presigned.take() {
-            // No echo is needed: a seed that fits its commitment is the same for all.
+            // Members need not compare the hellos that they received, because only one seed matches each commitment.
             let presignatures = presigned.open(hellos).map_err(SessionError::Fault)?;
             return Ok(self.cast_vote(presignatures, session.digest(), true, now));
         }

@@ -1,4 +1,4 @@
-//! State sync: a new machine votes only after it has copied the commitments of enough remaining nodes, its sync sources
+//! State sync: a new machine votes only after it has copied the used request IDs, limit reservations, key names and freezes of enough remaining nodes, its sync sources
 //! (`docs/operate/state-sync.md`). Each quorum certificate is known to at least one honest source, so the machine never
 //! votes against one.
 //!
@@ -39,7 +39,7 @@ pub trait SyncHost {
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T;
     /// Makes a write batch durable.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
-    /// Asks a sync source for the page that begins at `cursor`. See [`tell`].
+    /// Asks a sync source for the page that begins at `cursor`. See [`build_page`].
     async fn fetch(&self, sync_source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal>;
     /// Verifies and stores a signed message, as if the sync source had announced it.
     async fn store_control(&self, sync_source: &NodeName, control: KeyControl) -> Result<(), Refusal>;
@@ -49,7 +49,7 @@ pub trait SyncHost {
     fn note_disputed(&self, name: &KeyName);
 }
 
-/// Returns the write to include in the first write batch of each start, or `None` for a founding node. Only the signed
+/// Returns the write that blocks voting until state sync has finished. The node includes it in its first write batch whenever it starts. Returns `None` for a founder, a machine that has belonged to the cluster from the beginning. Only the signed
 /// roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
 pub fn begin(roster: &Roster, me: &NodeName) -> Option<Write> {
     let needed = u32::try_from(quorum::sync_sources(roster, me)?.votes()).unwrap_or(u32::MAX);
@@ -72,7 +72,7 @@ impl SyncProgress {
     /// Reads the progress. Returns `None` for a founding node, or if state sync has finished.
     ///
     /// # Errors
-    /// `STORAGE`; `TAMPERED` if the store is a new machine's, and the roster lists a founder.
+    /// `STORAGE`; `TAMPERED` if the database records an unfinished state sync, but the roster lists this machine as a founder.
     pub fn read(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Option<Self>, Refusal> {
         if store.state_sync()?.is_none_or(|row| row.finished) {
             return Ok(None);

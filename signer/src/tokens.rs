@@ -2,7 +2,7 @@
 //! in one durable write batch.
 //!
 //! No card number (PAN) is stored here. [`check_commitment`] checks the PAN sent alongside an intent against the
-//! intent's commitment. The vault does the rest.
+//! salted hash (commitment) in the intent. The card vault in `tally_tokenization` does all other processing of PANs.
 
 use crate::approval::{ApprovalQuery, unless_rejected};
 use crate::boot::BootIdentity;
@@ -27,7 +27,7 @@ use tally_tokenization::call::{SALT_BYTES, commitment};
 use tally_tokenization::spec::{DomainSpec, Mode, Reversibility};
 use tally_tokenization::{Call, DomainChange, TokenCall};
 
-/// The result of a request that has opened a stream.
+/// The stored result of a request that has opened a stream, a bulk call that processes one card per row.
 pub const STREAM_OPENED: &[u8] = b"opened";
 
 /// A token domain as this node holds it.
@@ -178,8 +178,7 @@ impl ClearedPermit<TokenCall> {
     }
 }
 
-/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed
-/// `already_completed`, its outcome is only returned again and nothing is charged. A voter knows only the domain's
+/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed earlier (`already_completed`), its outcome is only returned again and nothing is charged. A voter knows only the domain's
 /// name, so it assumes that the domain is active.
 ///
 /// # Errors

@@ -8,8 +8,7 @@ const VERSION: u8 = 1;
 /// The messages between members.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Message {
-    /// Fresh randomness of this session, and the digest of what the sender believes the session is for: a member that
-    /// differs is found before any arithmetic.
+    /// The first message of a session. `nonce` is fresh randomness, and `about` is the digest of the session's parameters as the sender sees them. A disagreement is thus detected before the threshold protocol starts.
     Hello { nonce: [u8; 32], about: [u8; 32] },
     /// A message of the threshold protocol. `echo` is the hash of all hellos as the sender received them. It exposes a
     /// member that sent different hellos to different members (S-3.17).

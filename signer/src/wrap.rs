@@ -24,7 +24,7 @@ use tally_domain::{
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::hsm::SealParams;
 
-/// Data that travels beside an intent, because it is secret or large. The intent binds it.
+/// Data that travels beside an intent, because it is secret or large. The signed intent contains its hash.
 pub enum AttachedData {
     /// No attached data.
     Nothing,
@@ -131,7 +131,7 @@ pub fn admit_wrap(
     Ok(Permit::decide(verified, WrapOperation { spec, planned }, me, bundle, now)?.charged_unless(previous.is_some()))
 }
 
-/// The specification in an intent, if it is for one of the four calls.
+/// The specification in an intent, if it is for generating a data key, wrapping, unwrapping or rewrapping.
 fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
     let spec = WrapSpec::from_bytes(&intent.content).map_err(|e| match e {
         tally_domain::intent::BadIntent::Field { field: field @ ("bytes" | "context") } => Refusal::new(
@@ -144,7 +144,7 @@ fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
     Ok(spec)
 }
 
-/// A job with the label whose length and version rules decide on.
+/// An HSM job, with the label (header) of the wrapped data. Rules can read the label's plaintext length and KEK version.
 struct WrapPlan {
     job: Job,
     /// Label of the wrapped data.

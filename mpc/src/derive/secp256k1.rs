@@ -21,7 +21,7 @@ pub(super) fn child(
     let mut chain = *chain_code;
     for step in path.steps() {
         let (left, next) = hmac_step(&chain, &encode(&key), *step)?;
-        // Not reduced: BIP-32 has no child where the left half is not below the order.
+        // BIP-32 does not reduce the left half of the HMAC. If it is at least the group order, the child does not exist.
         tweak += canonical_scalar(left)?;
         key = add_tweak(&root, &tweak)?;
         chain = next;

@@ -1,7 +1,7 @@
-//! DKLs23 key generation (ePrint 2023/602, protocol 9.1) with the OT set-up of every pair.
+//! DKLs23 key generation (ePrint 2023/602, protocol 9.1) with the oblivious transfer (OT) set-up of every pair of parties.
 //!
-//! Round 1 sends the receiver's fragment of the polynomial. Round 2 broadcasts commitments to the proof of the public
-//! share and to the chain code, and sends a commitment to the pair's zero-share seed. Round 3 sends an echo of round 2,
+//! Round 1 sends each receiver its fragment: the sender's polynomial evaluated at the receiver's index. Round 2 broadcasts commitments to the proof of the public
+//! share and to the chain code, and sends a commitment to the pair's zero-share seed, from which signers derive masks that sum to zero. Round 3 sends an echo (a hash of all broadcasts) of round 2,
 //! the committed values, and the pair's OT set-up. The library keeps commitment and proof in one struct, but the proof
 //! is sent only in round 3.
 //!
@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use tally_domain::{Digest, PartyIndex, Scheme, SecretBytes, Threshold};
 use zeroize::Zeroizing;
 
-/// Salts of the library's commitments.
+/// Length of the salt in the library's commitments.
 const SALT_BYTES: usize = 64;
 
 /// Waits for round 1.

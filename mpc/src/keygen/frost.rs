@@ -1,7 +1,7 @@
-//! FROST key generation (ePrint 2020/852, figure 1) with an echo of everything that was broadcast, because the protocol
+//! FROST key generation (ePrint 2020/852, figure 1) in which the parties also compare an echo, a hash of everything that was broadcast, because the protocol
 //! is insecure without a real broadcast channel.
 //!
-//! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code; the same to all.
+//! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code. Every receiver gets the same message.
 //! Round 2: echo of round 1, and the receiver's secret share.
 
 use super::{KeygenOutput, echo, output};

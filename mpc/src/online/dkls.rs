@@ -1,7 +1,7 @@
 //! The online round of DKLs23 with a re-randomised presignature (ePrint 2021/1330): `R' = R + delta*G`, `u' = u +
 //! delta*phi`, `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
 //!
-//! Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
+//! Here `phi`, `u` and `v` come from the presignature's [`Material`], `m` is the digest, `tweak` derives the child key, and `delta` is an unpredictable public shift. Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
 //! and a forgery when the digest is chosen after R is known. Reusing a presignature is never safe, even with
 //! re-randomisation.
 
@@ -34,7 +34,7 @@ pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) ->
     let delta = delta(material, task, binding);
     let big_r = (ProjectivePoint::from(material.big_r) + ProjectivePoint::GENERATOR * delta).to_affine();
     let r = Scalar::reduce(&big_r.x());
-    // Each has probability 2^-256, and each would spoil the signature.
+    // A zero shift, a zero r or an R at infinity would make the signature unsafe or invalid. Each has probability 2^-256.
     if bool::from(delta.is_zero()) || bool::from(r.is_zero()) || big_r == AffinePoint::IDENTITY {
         return Err(task.mismatch(Disagreement::Input));
     }

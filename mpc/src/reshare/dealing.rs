@@ -1,5 +1,4 @@
-//! Each dealer shares its own share, weighted by its Lagrange coefficient; a new share is the sum of one term of each
-//! dealer.
+//! Round 1 of a reshare. Each dealer multiplies its old share by its Lagrange coefficient, and splits the product among the new holders with Shamir's scheme. A new share is the sum of the values that its holder receives from all dealers.
 
 use super::ResharePlan;
 use crate::bare::BareShare;

@@ -49,7 +49,7 @@ impl Exclusions {
     }
 }
 
-/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and new machines
+/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and nodes in state sync
 /// come last.
 fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusions, needed: usize) -> Vec<NodeName> {
     let mut peers = host.peers();
@@ -98,7 +98,7 @@ pub(super) async fn assemble<H: LeaderHost>(
     let record = permit.subject().record();
     let needed = usize::from(record.threshold.t()) - 1;
     let mut peer_error: Option<Refusal> = None;
-    // If too few signers are left because one is blocked, the client must be told that a refresh helps.
+    // If too few signers are left because one is blocked after interrupted checks (see `crate::checks`), the client must be told that a refresh helps.
     let detail_of = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
     let mut detail = None;
     loop {

@@ -22,7 +22,7 @@ pub(super) struct DirectAttempt {
     voted: DirectVote,
 }
 
-/// Votes for a request that [fits](crate::direct::fits) and has had no attempt, if a presignature is available. The
+/// Votes for a request that [is eligible](crate::direct::is_eligible) and has had no attempt, if a presignature is available. The
 /// caller commits the write batch together with the permit.
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(DirectAttempt, WriteBatch)> {
     let record = permit.subject().record();

@@ -20,7 +20,7 @@ pub(super) fn in_any_epoch<T>(
     })
 }
 
-/// Checks that a node of each former signer set has reported, or else every former holder that is still in the roster.
+/// Checks that enough holders of each earlier epoch have reported their attempts to reveal any signature that they made. That takes a node of every possible signer set, or else every former holder that is still in the roster.
 /// A machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
 pub(super) fn check_former_holders(
     host: &impl LeaderHost,

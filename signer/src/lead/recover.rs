@@ -24,7 +24,7 @@ pub(super) enum RecoveryState {
     Next(RecoveryAction),
 }
 
-/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step.
+/// Abandons the attempts in which this node voted but released no partial signature, asks every share-holder of the key, and decides on the next step.
 /// `uncombinable` attempts, whose stored partials make no signature, are left out.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
@@ -63,7 +63,7 @@ pub(super) async fn choose_next_step(
     let last_attempt = reports.iter().map(|r| r.vote.attempt).max();
     reports.retain(|r| !uncombinable.contains(&r.vote.attempt));
     Ok(RecoveryState::Next(match (next_action(&reports), last_attempt) {
-        // Hopeless attempts have used up their numbers all the same.
+        // The numbers of uncombinable attempts cannot be reused either.
         (RecoveryAction::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
             RecoveryAction::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
         }
@@ -81,7 +81,7 @@ pub(super) async fn choose_next_step(
 
 /// Fetches the peers' result when this node has bound the request ID to another intent, but has abandoned all attempts
 /// at it. A leader that [votes before it asks](crate::direct) finds out too late that the ID is taken, and can no
-/// longer release it.
+/// longer free the ID.
 pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &VerifiedIntent) -> Option<Vec<u8>> {
     let rows = host.attempts(verified.intent()).ok()?;
     if rows.is_empty() || !rows.iter().all(|row| matches!(row.state, AttemptState::Abandoned(_))) {

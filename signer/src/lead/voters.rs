@@ -52,7 +52,7 @@ pub struct NoVote {
     pub conflicts: Vec<BucketConflict>,
 }
 
-/// Reads a voter's answer; the ballot checks the vote.
+/// Extracts the vote from a voter's response. The vote is verified later, when it is counted.
 ///
 /// # Errors
 /// [`NoVote`]. A refusal that is about the voter, and not about the request, becomes `VOTERS`.

@@ -35,7 +35,7 @@ pub(super) async fn reply(
     };
     let permit = start.reserved.permit();
     host.commit_permit(permit, origin, concat_batches(host.permit_batch(permit, origin, Vec::new()), batch)).await?;
-    // A leader that is refused here promises never to release, so the partial on this disk completes nothing.
+    // If a check below fails, the leader abandons the attempt and never releases its own partial signature. The partial that was just stored then cannot become part of a signature.
     check_still_active(host, permit)?;
     if host.is_banned(&permit.subject().intent().key, &start.leader) {
         return Err(Refusal::new(Reason::PeerBanned).with("peer", start.leader.as_str()));

@@ -41,7 +41,7 @@ pub struct Proposal {
 /// A presignature that was made ahead of time, as a leader proposes it.
 #[derive(Debug, Clone)]
 pub struct ProposedPresignature {
-    /// Its binding.
+    /// The hash that identifies the presignature (its binding).
     pub presignature: Digest,
     /// The leader's vote, if it asks for a [signature in one call](crate::direct).
     pub offer: Option<Offer>,
@@ -133,7 +133,7 @@ pub async fn join<H: Host>(
 }
 
 /// Opens the session's inbox and commits the permit. A session that `presigns` checks peer messages, so its
-/// pending-check marker is written too.
+/// [pending-check marker](crate::checks) is written too.
 async fn open_session<H: Host>(
     host: &H,
     origin: &Origin,

@@ -56,7 +56,7 @@ pub struct PresignSession {
 }
 
 enum Stage {
-    /// `early` has first messages of the protocol that have overtaken commitments; no member can be further ahead.
+    /// Waiting for every member's seed commitments. `early` buffers each member's first protocol message, if that arrives before all commitments have.
     Committing {
         early: BTreeMap<PartyIndex, Message>,
     },
@@ -72,7 +72,7 @@ enum Stage {
 type Actions = Vec<Action<()>>;
 
 impl PresignSession {
-    /// Begins, and draws the seeds. The leader commits first, which tells the others that all have their inbox open.
+    /// Starts the session and generates one random [`Seed`] per presignature. The leader sends its seed commitments first, which tells the others that every member is ready to receive messages.
     pub fn start<R: CryptoRng>(start: PresignInputs, rng: &mut R) -> (Self, Actions) {
         let PresignInputs { record, share, boot, members, signers, leader, count, refill } = start;
         let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
@@ -214,7 +214,7 @@ impl PresignSession {
         SessionError::Violation { from: from.clone(), stage: self.waiting_for().0, what: what.into() }
     }
 
-    /// No request is known yet: leader and count take the place of its digest.
+    /// Computes the session ID. There is no request yet, so a hash of the leader and the count replaces the digest to sign.
     fn id(&self, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionId {
         let hash = TaggedHash::new("tally/v1/presign").field(self.leader.as_str().as_bytes());
         let context = SessionContext {

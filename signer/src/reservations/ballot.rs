@@ -20,7 +20,7 @@ pub struct SessionBinding {
     pub attempt: Attempt,
     /// Nodes of S, in the order of their party index.
     pub signers: Vec<NodeName>,
-    /// Hash of the one-time material of the session.
+    /// The hash that identifies the session's presignatures (its one-time material).
     pub nonce: Digest,
     /// Session id.
     pub session: Digest,
@@ -101,7 +101,7 @@ pub enum BadVote {
 }
 
 /// The votes of all of S for exactly the content of this node's vote, and those of a quorum if a limit applies. Only
-/// [`Ballot::close`] mints it; a partial signature cannot be computed without it.
+/// [`Ballot::close`] creates it; a partial signature cannot be computed without it.
 #[derive(Debug)]
 #[must_use]
 pub struct CertifiedVote {
@@ -125,11 +125,10 @@ impl CertifiedVote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BallotError {
     /// Votes are missing.
-    #[error("votes are missing")]
+    #[error("votes are missing, so no quorum certificate can be formed")]
     Missing,
-    /// The reservations were issued too long ago. A signature now could fall in the same window as others that used the
-    /// same units.
-    #[error("the limit reservations have expired")]
+    /// The reservations were issued too long ago. A signature now could fall in the same window as another request that has since reserved the same range, which could exceed the limit.
+    #[error("the limit reservations have expired while votes were being collected; retry the request")]
     Expired,
     /// The votes are for work that one node does alone, which releases no partial signature.
     #[error("the votes are for a home node's operation, not for a signing session")]
@@ -184,7 +183,7 @@ impl Ballot {
         self.body.signers.iter().filter(|s| !self.votes.contains_key(*s)).cloned().collect()
     }
 
-    /// Voters outside S, while a limit applies and too few have voted.
+    /// The voters outside S that have not voted. Empty if no limit applies, or if their votes are no longer needed.
     pub fn missing_voters(&self) -> Vec<NodeName> {
         missing_voters(&self.body, &self.quorum, &self.votes.keys().cloned().collect())
     }

@@ -28,7 +28,7 @@ pub(crate) enum ReserveOutcome {
     Reserved(Option<Reservations>, Hold),
     /// A limit bucket is exhausted, as far as this node knows.
     Exhausted(BudgetExhausted),
-    /// Running sessions hold the remaining budget and may still release it.
+    /// Running sessions have in-memory holds on the remaining budget. It becomes free again if they fail before voting.
     HeldByOthers,
 }
 

@@ -1,6 +1,5 @@
 //! The free ranges of a limit bucket, as one leader sees them. They are updated with each reservation, so that a search
-//! costs the same with ten reservations as with a hundred thousand. This code is untrusted, because voters check
-//! independently.
+//! costs the same with ten reservations as with a hundred thousand. A free range is called a gap. A bug here cannot break a limit, because every voter checks the chosen ranges independently.
 
 mod gaps;
 
@@ -37,8 +36,7 @@ pub struct BucketView {
 }
 
 impl BucketView {
-    /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap or in eight
-    /// gaps of the bucket, such gaps are included.
+    /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap, or can be split over up to [`INTERVALS_MAX`] gaps, suitable gaps are included.
     pub fn gaps(&self) -> &[Interval] {
         &self.gaps
     }
@@ -49,7 +47,7 @@ impl BucketView {
         self.previous.as_deref()
     }
 
-    /// The ranges that earlier requests reserved for the same one-time effect, with a different amount.
+    /// The ranges that earlier requests reserved for the same one-time effect, with a different amount. An example is an EVM transaction that this request replaces by using the same nonce.
     pub fn replaced(&self) -> &[Interval] {
         &self.replaced
     }

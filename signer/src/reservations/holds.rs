@@ -2,7 +2,7 @@
 //!
 //! Any two signer sets share a node. Two requests that want the same range of a limit bucket collide on that node
 //! before anyone has voted, so neither reserves budget that it then cannot use. A hold lasts as long as its session.
-//! Holds only save leaders failed attempts; votes alone enforce limits.
+//! Holds are only an optimisation that avoids failed attempts. Votes alone enforce limits.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tally_domain::reservation::Claimant;
 use tally_domain::{BucketId, Interval, Reservations};
 
-/// The held ranges of each limit bucket, with their owners.
+/// The held ranges of each limit bucket, with their claimants.
 type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
 
 /// All ranges held by this node's sessions. Their number is bounded by the number of sessions.

@@ -1,4 +1,4 @@
-//! Velocity limits on work that a home node does alone. If a limit applies, the home node first needs the votes of a
+//! Velocity limits on work that a home node does alone, such as signing with an HSM key, wrapping a key or revealing a PAN. If a limit applies, the home node first needs the votes of a
 //! quorum, including its own. The rules are those of a signing session, without a signer set.
 //!
 //! [`HomeWork`] is the decision with its charges, which the home node and every voter compute independently.
@@ -24,7 +24,7 @@ use tally_domain::{Attempt, Charge, Digest, NodeName, Quorum, Reason, Refusal, R
 use tally_policy::{Bundle, DecisionRequest, PolicyAction, buckets, charges, decide};
 use tally_ports::store::{AttemptId, NamedBucket, Write, WriteBatch};
 
-/// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] mints it.
+/// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] creates it.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeWork {
@@ -122,7 +122,7 @@ impl HomeWork {
         self
     }
 
-    /// The owner of the limit reservations.
+    /// The claimant under which the limit reservations are recorded.
     pub fn claimant(&self) -> Claimant {
         let HomeTask { tenant, request_id, intent_digest, exclusion_key, .. } = &self.task;
         let request = Claimant::of_intent(tenant, *request_id, intent_digest);

@@ -1,6 +1,5 @@
 //! Chooses the ranges of a limit bucket that a leader asks to reserve. The leader uses its own view of the bucket
-//! ([`budget`](super::budget)) and the ranges that refusing voters report. This code is untrusted, because every voter
-//! checks independently. A bad choice costs a round but never breaks a limit.
+//! ([`budget`](super::budget)) and the ranges that refusing voters report. Every voter checks the chosen ranges independently. A bad choice costs a round but never breaks a limit.
 //!
 //! Each leader starts in its own partition of the bucket, so that leaders with the same view do not collide. It takes
 //! the first range there that fits. If the partition is full, or after a collision, it picks a position at random. If
@@ -220,7 +219,7 @@ fn from_largest_gaps(mut gaps: Vec<Interval>, amount: u128) -> Option<Vec<Interv
     ranges(&gaps, amount)
 }
 
-/// Takes these gaps in their order until the amount is reached; of the last one only as much as is needed.
+/// Takes these gaps in order until they cover the amount. The last gap may be used only in part.
 fn ranges(gaps: &[Interval], amount: u128) -> Option<Vec<Interval>> {
     let mut left = amount;
     let mut taken = Vec::new();

@@ -72,7 +72,7 @@ pub enum ReservationError {
     #[error("the reservations cover more limit buckets than this node charges")]
     ExtraBuckets,
     /// The issue time is too far from this node's clock.
-    #[error("the timestamp of the limit reservations is {} away from this node's clock", format_duration(*.skew_ms))]
+    #[error("the timestamp of the limit reservations is {} away from this node's clock; check time synchronisation on this node and on the leader, which set the timestamp", format_duration(*.skew_ms))]
     ClockSkew {
         /// The time difference.
         skew_ms: u64,
@@ -121,7 +121,7 @@ pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixM
 
 /// Checks a vote requested from a voter outside the signer set S. The vote must match this node's own admission and
 /// charges. Such a voter enforces the limits and that a request ID names only one intent. It knows the session only
-/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote once for each.
+/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote only once per attempt and once per presignature.
 ///
 /// A member of S never votes this way. The leader could request any attempt and any material, and so make it contradict
 /// its own vote in the session. The resulting proof would accuse an honest node.

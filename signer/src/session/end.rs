@@ -29,7 +29,7 @@ impl From<Refusal> for FailedSession {
 pub trait SessionExit {
     /// Puts a ban in force: no message about the key goes to the peer any more, and open sessions with it end.
     fn ban(&self, ban: BanRow);
-    /// Commits the session's last write batch, and removes its pending-check marker in the same commit.
+    /// Commits the session's last write batch, and removes its [pending-check marker](crate::checks) in the same commit.
     async fn commit_last(&mut self, batch: WriteBatch) -> Result<(), Refusal>;
     /// Retries writing a ban in the background until it succeeds. The session's pending-check marker stays until then.
     fn retry_ban_write(&mut self, ban: BanRow);
@@ -49,7 +49,7 @@ pub fn end(
     if let Some(ban) = &ban {
         exit.ban(ban.clone());
     }
-    // No check has failed and no promise is owed, so the abort reveals nothing that must be durable first.
+    // There is neither a ban nor an abandonment to store, so the abort reveals nothing that must be durable first.
     let is_only_storage = failure.refusal.reason == Reason::Storage && failure.batch.writes.is_empty();
     async move {
         if let Err(refusal) = exit.commit_last(failure.batch).await {

@@ -1,4 +1,4 @@
-//! The leader's choice of dealers and of the new epoch, and each member's check of that choice.
+//! The leader's choice of dealers (the old holders that split their shares among the new ones) and of the new epoch, and each member's check of that choice.
 
 use super::ChangeShares;
 use crate::session::Members;
@@ -18,7 +18,7 @@ use tally_ports::store::{EpochState, Store};
 pub struct Report {
     /// The active epoch's certificate. It has no votes if the node began with that epoch instead of switching to it.
     pub certificate: Option<EpochCertificate>,
-    /// The highest epoch that is active there or has the node's vote.
+    /// The highest epoch that the reporting node has activated or voted for.
     pub last: u32,
     /// The record of the share that the node has prepared for the request.
     pub prepared: Option<KeyRecord>,
@@ -60,7 +60,7 @@ impl Report {
 /// A leader's proposal for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// The epoch of the new shares. It skips the numbers of changes that were cut off after a vote.
+    /// The epoch of the new shares. It skips the numbers of changes that were interrupted after a vote.
     pub epoch: Epoch,
     /// The old holders that deal.
     pub dealers: BTreeSet<NodeName>,
@@ -73,7 +73,7 @@ pub struct Proposal {
 pub enum NextAction {
     /// Make new shares.
     Deal(Proposal),
-    /// All holders have prepared these: ask for votes.
+    /// All new holders have stored their shares for this key record, so ask for votes.
     Vote(Box<KeyRecord>),
 }
 
@@ -83,7 +83,7 @@ fn epoch_max(now: UnixMillis) -> u32 {
 }
 
 impl ChangeShares {
-    /// Chooses the next step. Nodes that leave the key deal only if too few stay, and never those in `excluded`.
+    /// Chooses the next step. Departing holders become dealers only if fewer than t remaining holders can deal. Departing holders in `excluded` are never chosen.
     ///
     /// # Errors
     /// `PARTICIPANTS` with the nodes that are waited for; `REPAIR_NEEDED` with the holders that need a repair.
@@ -122,7 +122,7 @@ impl ChangeShares {
     }
 
     /// Every holder that stays must deal, unless it is repaired: otherwise a refresh would hand a share to a machine
-    /// that only has the name of a holder.
+    /// that uses a holder's name but cannot prove that it has the old share.
     fn staying_dealers(&self) -> BTreeSet<NodeName> {
         let repaired = self.repaired();
         let stays = |node: &&NodeName| self.holders().contains(node) && !repaired.contains(node);

@@ -1,7 +1,7 @@
-//! The session that makes new shares, as one member sees it. It leaves them prepared, beside the old ones.
+//! The session that makes new shares, as one member sees it. The new shares end up *prepared*: stored beside the old ones, but unused until the nodes have voted for their epoch.
 //!
 //! ```text
-//! Hello -> Rounds -> (share sealed and durable) -> the leader is told -> done
+//! Hello -> Rounds -> (share encrypted and durable) -> report to the leader -> done
 //! ```
 
 use super::ChangeShares;

@@ -30,7 +30,7 @@ impl ClearedPermit<ChangeShares> {
         EpochVote { record: record.clone(), request_id: self.intent().request_id, intent: self.verified().digest() }
     }
 
-    /// Signs this node's assent to prepared shares. Also returns the write batch that must be durable before it is
+    /// Signs this node's vote for the new shares, which the holders have stored but do not use yet. Also returns the write batch that must be durable before it is
     /// sent. A holder's store rejects the batch unless it has prepared exactly this record.
     ///
     /// # Errors
@@ -97,7 +97,7 @@ impl ClearedPermit<ChangeShares> {
     }
 }
 
-/// An epoch that this node may switch to, and so give up its old share for.
+/// An epoch whose certificate has been verified. This node may switch to it and erase its old share.
 #[derive(Debug, Clone)]
 pub struct CertifiedEpoch {
     record: KeyRecord,
@@ -117,7 +117,7 @@ impl CertifiedEpoch {
 
     /// Returns the newest epoch of a key that peers can prove. Replaced machines could forge a certificate under a past
     /// roster, and a certificate without votes proves no switch. Such a certificate counts only if more nodes than may
-    /// be faulty have that epoch active, or if it has votes and this node's rows `own` show that this node voted for
+    /// be faulty have that epoch active, or if it has votes and the stored `local_epochs` show that this node voted for
     /// the epoch. The second case is needed because a leader may have sent the certificate to only one node.
     pub fn newest(key: &KeyName, reports: &Reports, own: &[EpochRow], roster: &Roster) -> Option<Self> {
         let read = |certificate: &EpochCertificate| {

@@ -46,7 +46,7 @@ pub(crate) struct OwnVote {
 }
 
 impl OwnVote {
-    /// Binds the one-time material `nonce` to the request. If it was generated `from_pool` of time, the write batch
+    /// Binds the presignature whose hash is `nonce` to the request. If it was generated ahead of time (`from_pool`), the write batch
     /// marks it as spent.
     pub(crate) fn new(start: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
         let binding = SessionBinding { attempt: start.attempt, signers: start.members.names(), nonce, session };
@@ -59,8 +59,7 @@ impl OwnVote {
     }
 }
 
-/// Builds an attempt's failure. Set `must_abandon` if this member has voted but not released, so that it promises never
-/// to release.
+/// Builds an attempt's failure. Set `must_abandon` if this member has voted but has not released its partial signature. It then promises never to release one for this attempt.
 pub(crate) fn failure(start: &SignInputs, error: &SessionError, must_abandon: bool, now: UnixMillis) -> Failure {
     let SignInputs { reserved, boot, members, attempt, .. } = start;
     let (record, intent) = (reserved.permit().subject().record(), reserved.permit().subject().intent());
@@ -73,7 +72,7 @@ pub(crate) fn failure(start: &SignInputs, error: &SessionError, must_abandon: bo
     Failure::with_batch(batch, error, members, Some(intent.request_id), boot, now)
 }
 
-/// Returns the write batch that stores and logs a promise never to release.
+/// Returns the write batch that stores and logs a promise never to release a partial signature for this attempt.
 pub fn abandon_batch(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let message = abandonment.sign(boot.key(), boot.cert());
     let write = Write::Abandon {

@@ -87,7 +87,7 @@ impl SignSession {
         }
     }
 
-    /// Counts the vote of a voter outside S. Once there are enough, the members get them; later ones are dropped.
+    /// Counts the vote of a voter outside S. Once there are enough votes, the leader forwards them to the members. Later votes are dropped.
     fn on_outside_vote(
         &mut self,
         vote: SignedMessage,

@@ -1,6 +1,6 @@
 //! The wire format of a state sync page. Its contents are unverified.
 
-/// One page of a sync source's commitments.
+/// One page of the state that a sync source sends to a new machine.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Page {
     /// The sync source's clock.
@@ -9,7 +9,7 @@ pub struct Page {
     /// Where the next page begins; none after the last.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub next: Option<Vec<u8>>,
-    /// Each is an encoded [`InheritedRequest`](tally_domain::bound::BoundRequest).
+    /// Each is an encoded [`InheritedRequest`](tally_domain::inherited::InheritedRequest).
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub requests: Vec<Vec<u8>>,
     /// Limit reservations.
@@ -32,13 +32,13 @@ pub struct Page {
     pub retirements: Vec<Vec<u8>>,
 }
 
-/// A reservation ([`Voted`](tally_domain::claim::Voted)) with its limit bucket.
+/// A reservation (`VotedReservation`) with its limit bucket.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Reservation {
     /// The limit bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
     pub bucket: Vec<u8>,
-    /// The one-time event that it pays for.
+    /// The ID of the one-time effect that the reservation is for, such as an EVM transaction with a given nonce.
     #[prost(bytes = "vec", tag = "2")]
     pub exclusion_key: Vec<u8>,
     /// The request that made the reservation.
@@ -55,7 +55,7 @@ pub struct Reservation {
     pub last_ms: u64,
 }
 
-/// A limit bucket ([`BucketRow`](tally_ports::store::LineRow)).
+/// A limit bucket ([`BucketRow`](tally_ports::store::BucketRow)).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Bucket {
     /// The bucket's ID.
@@ -75,7 +75,7 @@ pub struct Bucket {
     pub values: Vec<String>,
 }
 
-/// A [`SyncedKeyName`](tally_ports::store::ToldName).
+/// A [`SyncedKeyName`](tally_ports::store::SyncedKeyName).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyEntry {
     /// The name.

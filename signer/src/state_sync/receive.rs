@@ -46,14 +46,14 @@ pub(super) fn decode_page(
     now: UnixMillis,
 ) -> Result<(Vec<KeyControl>, Vec<Write>), Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "hand-over");
-    // Reject unknown fields, because they may carry commitments that this node must honour.
+    // Reject unknown fields, because they may carry restrictions on voting that this node must honour.
     let page = Page::decode(bytes).ok().filter(|page| page.encode_to_vec() == bytes).ok_or_else(violation)?;
     if progress.pages >= PAGES_MAX || page.next.as_ref().is_some_and(|next| next.len() > CURSOR_MAX_BYTES) {
         return Err(violation());
     }
     let skew_ms = page.time_ms.abs_diff(now.0);
     if skew_ms > PAGE_SKEW_MAX_MS {
-        let detail = format!("the clocks of this node and its sync source are {} apart", format_duration(skew_ms));
+        let detail = format!("the clocks of this node and its sync source are {} apart; check time synchronisation on both", format_duration(skew_ms));
         return Err(Refusal::new(Reason::ClockSkew).with("node", progress.sync_source.as_str()).with("detail", detail));
     }
     let latest = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
@@ -103,8 +103,8 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
     Some(writes.into_iter().map(Write::StateSync).chain(named_bucket).collect())
 }
 
-/// An objection whose signature does not verify may be from an approver or key that has since left the bundle. It is
-/// still final, so the request ID is barred without attribution.
+/// Verifies a request's objection: an approver's rejection or the client's cancellation. An objection whose signature does not verify may be from an approver or key that has since left the bundle. It is
+/// still final, so the request ID is blocked without naming who objected.
 fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedRequest {
     let Some(objection) = &inherited.objection else { return inherited };
     let reported = inherited.intent.map(|intent| (inherited.request, intent));

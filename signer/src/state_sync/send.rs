@@ -1,4 +1,4 @@
-//! The sync source's side of state sync, which sends this node's commitments page by page. The source keeps no state
+//! The sync source's side of state sync, which sends this node's request IDs, limit reservations, key names, freezes and retirements page by page. The source keeps no state
 //! between pages and continues to vote. All its votes under the old roster were on disk before the first page, and none
 //! of those rows is lost between pages.
 
@@ -199,7 +199,7 @@ fn fill_sorted<K: Ord>(
     Ok(fill(page, rows, |(_, bytes)| Ok(Some(bytes.clone())))?.map(|(key, _)| key))
 }
 
-/// Returns this node's commitments for a request. A request ID that it has only refused does not bind other nodes.
+/// Returns the state of a request that a new machine must respect: its intent, completion, last attempt, and any rejection or cancellation. A request ID that it has only refused does not bind other nodes.
 fn commitments(store: &dyn Store, row: &RequestIdRow) -> Result<Option<InheritedRequest>, Refusal> {
     let (tenant, request) = (&row.tenant, &row.request);
     let mut inherited =

@@ -1,5 +1,5 @@
 //! Admission of a wrapping call on a node that votes on a limit but is not the KEK's home node. The voter has the
-//! intent and the KEK's record. It has neither the versions nor the attached data, which may be secret.
+//! intent and the KEK's record. It has neither the KEK's versions nor the data to wrap or unwrap, which may be secret.
 
 use super::{facts, spec_of};
 use crate::freeze_ledger::Freezes;

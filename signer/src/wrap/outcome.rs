@@ -50,7 +50,7 @@ impl WrapInProgress {
     /// already durable.
     ///
     /// # Errors
-    /// `INTERNAL` if the plaintext's length differs from that in the label, which the HSM authenticated and the rules
+    /// `INTERNAL` if the plaintext's length differs from that in the wrapped data's label (its header), which the HSM authenticated and the rules
     /// evaluated.
     pub fn check(&self, plaintext: &SecretBytes) -> Result<(), Refusal> {
         if plaintext.len() == usize::from(self.label.bytes) { Ok(()) } else { Err(Reason::Bug.into()) }

@@ -71,7 +71,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
         assert!(!backup.file_name().contains(['/', '\0']), "a name that leaves the folder");
         let record = share::record(backup);
         if let Ok(record) = &record {
-            assert_eq!(Digest::of(&record.to_bytes()), backup.label.id, "another record than the label's");
+            assert_eq!(Digest::of(&record.to_bytes()), backup.label.id, "the record does not match the label");
         }
         let opened = Manifest::verify(backup);
         assert!(opened.iter().all(|opened| *opened == (machine(), manifest())), "a manifest that nobody signed");
@@ -144,7 +144,7 @@ fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
     ))
 }
 
-/// The locked private half, without its checksum.
+/// Parses the input as the encrypted private half of a recovery key, after adding a valid checksum.
 fn lock(bytes: &[u8]) -> Result<String, RecoveryError> {
     let checksum = Digest::of(&[&KEY.id().0[..], bytes].concat());
     key(PEM
@@ -161,7 +161,7 @@ fn recovery_share(bytes: &[u8]) -> Result<String, RecoveryError> {
         "the round trip fails"
     );
     KEY.check_recovery_share(&recovery_share, &[])?;
-    assert_eq!(text.expose(), RECOVERY_SHARE.trim_ascii(), "a part that nobody was given");
+    assert_eq!(text.expose(), RECOVERY_SHARE.trim_ascii(), "a forged recovery share was accepted");
     Ok(String::new())
 }
 

@@ -60,7 +60,7 @@ pub fn archive(bytes: &[u8]) -> Verdict {
     if let Ok(signed) = &read {
         assert_eq!(signed.to_bytes(), bytes, "re-encoding differs");
         let pinned = signed.verify(Trust::Pinned(ARCHIVE.digest()), NOW);
-        assert!(pinned.is_err(), "nobody has signed it");
+        assert!(pinned.is_err(), "a bundle without its admins' signatures was accepted");
         let same = signed.digest() == ARCHIVE.digest();
         let other = matches!(pinned, Err(BundleVerifyError::OtherDigest { .. }));
         assert_eq!(other, !same, "{pinned:?}", pinned = pinned.map(|_| ()));
@@ -117,7 +117,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     let read = Bundle::load(&files);
     match &read {
         Ok(bundle) => {
-            assert_eq!(bundle.digest(), Bundle::load(&files).unwrap().digest(), "two loads");
+            assert_eq!(bundle.digest(), Bundle::load(&files).unwrap().digest(), "the digest is not stable");
             let validity = Validity { not_before: NOW, not_after: NOW.plus(86_400_000) };
             let packed = SignedBundle::pack(&files, None, validity).unwrap();
             assert_eq!(SignedBundle::from_bytes(&packed.to_bytes()).unwrap().files().unwrap(), files);

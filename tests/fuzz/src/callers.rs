@@ -1,4 +1,4 @@
-//! Certificates of callers, as TLS hands them over: who is at the other end of a connection.
+//! Fuzzes the code that identifies a calling node or client from its TLS certificate.
 
 use crate::target::Verdict;
 use crate::world;
@@ -41,7 +41,7 @@ fn self_signed(name: &str) -> Vec<u8> {
     params.self_signed(&key).unwrap().der().to_vec()
 }
 
-/// The digest of a certificate's key, by another reader of certificates.
+/// The digest of a certificate's key, computed with an independent X.509 parser.
 fn spki(certificate: &[u8]) -> Option<String> {
     let certificate = Certificate::from_der(certificate).ok()?;
     let spki = certificate.tbs_certificate().subject_public_key_info().to_der().ok()?;
@@ -53,7 +53,7 @@ fn spki(certificate: &[u8]) -> Option<String> {
 pub fn certificate(bytes: &[u8]) -> Verdict {
     let Fixture { roster, .. } = &*FIXTURE;
     let (node, client, key) = caller(bytes, roster);
-    assert!(node.is_none() || client.is_none(), "a node and a client");
+    assert!(node.is_none() || client.is_none(), "the caller was identified as both a node and a client");
     if let Some(node) = &node {
         assert_eq!((node, &key), (&roster.nodes[0].name, &roster.nodes[0].tls_spki_sha256));
     }
@@ -61,7 +61,7 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
         assert_eq!((client, &vec![key.clone()]), (&roster.clients[0].id, &roster.clients[0].tls_spki_sha256));
     }
     if let Some(second) = spki(bytes).filter(|_| !key.is_empty()) {
-        assert_eq!(second, key, "two readers, two keys");
+        assert_eq!(second, key, "the two parsers found different keys");
     }
     match (node, client) {
         (None, None) => Verdict::Refused(format!("{} {}", key.is_empty(), spki(bytes).is_some())),

@@ -9,7 +9,7 @@ use tally_client::testing::profile;
 use tally_domain::dsse::SigningKey;
 use tally_events::Since;
 use tally_hsm_adapter::Profile;
-use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict as Found};
+use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict as DoctorVerdict};
 use tally_node::config::Config;
 use tally_node::testing::cursor;
 
@@ -51,7 +51,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
                     paths.iter().all(|path| path.is_absolute()),
                     "a path that depends on where the node is started"
                 );
-                assert!(config.hsm.pin().is_ok(), "no PIN, or two");
+                assert!(config.hsm.pin().is_ok(), "there must be exactly one PIN source");
             }
             let message = read.as_ref().err().map(|e| format!("{e:#}"));
             assert!(message.as_ref().is_none_or(|message| message.contains("node.toml")), "{message:?} names no file");
@@ -75,7 +75,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
             if let Ok(files) = &read {
                 assert!(
                     files.len() >= 3 && files.iter().all(|file| file.is_absolute()),
-                    "a path that depends on the place"
+                    "a path depends on the working directory"
                 );
             }
             let message = read.as_ref().err().map(ToString::to_string);
@@ -93,7 +93,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
             match read(text) {
                 Some(key) => {
                     assert_eq!(text.trim_end().split_once(':').map(|(_, digits)| digits.len()), Some(64), "{text}");
-                    assert_eq!(read(&text.to_lowercase()), Some(key), "another key in other letters");
+                    assert_eq!(read(&text.to_lowercase()), Some(key), "letter case changes the key");
                     Verdict::Accepted("key".into())
                 }
                 None => Verdict::from_message("no key"),
@@ -154,7 +154,7 @@ pub fn files() -> Vec<Vec<u8>> {
     };
     let finding = Finding {
         check: "login".into(),
-        verdict: Found::Failed,
+        verdict: DoctorVerdict::Failed,
         needed: true,
         what: "no".into(),
         todo: Some("go".into()),

@@ -7,7 +7,7 @@ const EDIT_BYTES: usize = 5;
 /// The maximum number of edits in one run. More would only make the run fail earlier.
 const EDITS_MAX: usize = 6;
 
-/// Bytes of a scalar, and of the larger part of a point.
+/// The length of a scalar, and of one coordinate of a point.
 const FIELD_BYTES: usize = 32;
 
 /// Replacement values for a field: boundary values of scalars and points.

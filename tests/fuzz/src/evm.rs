@@ -23,7 +23,7 @@ pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tall
         "decoding is not deterministic"
     );
     for scheme in [Scheme::Ed25519, Scheme::Taproot] {
-        assert!(decode(kind, scheme, &chain, content).is_err(), "signed by a scheme that the chain has not");
+        assert!(decode(kind, scheme, &chain, content).is_err(), "a non-ECDSA scheme was accepted for EVM");
     }
     Ok(decoded)
 }

@@ -33,7 +33,7 @@ use tally_sim::{Genesis, World};
 pub enum Kind {
     /// A message is signed.
     Sign,
-    /// A message is signed within a limit, led by the other member: it passes on what the witness has voted.
+    /// A message is signed under a velocity limit. The fuzzed member leads, and forwards the witness's vote.
     LimitedFollowing,
     /// The same, led by the honest member.
     LimitedLeading,
@@ -213,7 +213,7 @@ fn reservations(charges: &[Charge]) -> Option<Reservations> {
 /// The output of a session member.
 #[derive(Default)]
 pub struct Output {
-    /// Messages to the other one.
+    /// Messages to the other member.
     pub sent: Vec<Vec<u8>>,
     /// Its audit log entries.
     pub entries: Vec<Vec<u8>>,
@@ -253,7 +253,7 @@ impl Session {
         }
     }
 
-    /// Takes a message, and does what follows from it.
+    /// Handles a message, and carries out the resulting actions.
     ///
     /// # Errors
     /// The error that ends the session.

@@ -3,7 +3,7 @@
 //!
 //! Does: lists the targets ([`TARGETS`]), each with valid examples and with properties that accepted input must have.
 //! It must re-encode to the same bytes, verify only if it was signed, and agree with a second decoder. The targets run
-//! from a seed ([`play`]) in every test run, and with coverage guidance in `cargo xtask long fuzz`
+//! from a seed ([`run_target`]) in every test run, and with coverage guidance in `cargo xtask long fuzz`
 //! (`src/bin/guided.rs`).
 //!
 //! Does not: read files outside `corpus/`, which holds regression inputs and inputs that this crate cannot generate.

@@ -2,9 +2,9 @@
 
 use crate::target::Verdict;
 use crate::{bodies, world};
-use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict as Decided};
+use tally_audit::event::{Event, EventBody, LoggedSignature, Origin, Verdict as LoggedVerdict};
 use tally_audit::export::{encode_entries, parse_entries};
-use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints_of, merkle};
+use tally_audit::{Checkpoint, Frontier, checkpoint as audit_checkpoint, merkle};
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::content_digest;
 use tally_domain::intent::{Action, ContentKind, PAYLOAD_TYPE};
@@ -42,7 +42,7 @@ pub fn entries() -> Vec<Vec<u8>> {
             tenant: tenant.clone(),
             request_id,
             intent_digest: digest,
-            verdict: Decided::Permitted { rule: "r".into() },
+            verdict: LoggedVerdict::Permitted { rule: "r".into() },
             bundle: digest,
             summary: "1 USDC".into(),
             limits: Vec::new(),
@@ -134,7 +134,7 @@ pub fn exports() -> Vec<Vec<u8>> {
 /// Verifies a checkpoint. Only the note that the node signed may pass.
 pub fn checkpoint(bytes: &[u8]) -> Verdict {
     let Ok(note) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
-    let name = checkpoints_of::origin(&world::cluster(), &world::node(1));
+    let name = audit_checkpoint::origin(&world::cluster(), &world::node(1));
     let read = Checkpoint::verify(note, &name, &name, &world::identity(1).verifying_key());
     if read.is_ok() {
         assert_eq!(bytes, checkpoints()[0], "a note that nobody signed");
@@ -149,6 +149,6 @@ pub fn checkpoints() -> Vec<Vec<u8>> {
     let (cluster, key) = (world::cluster(), world::identity(1));
     let checkpoint = Checkpoint::of(&cluster, &world::node(1), &frontier);
     let signature = key.sign(&checkpoint.unsigned_note());
-    let name = checkpoints_of::origin(&cluster, &world::node(1));
+    let name = audit_checkpoint::origin(&cluster, &world::node(1));
     vec![checkpoint.with_signature(&name, &key.verifying_key(), &signature).into_bytes()]
 }

@@ -18,7 +18,7 @@ const OUTPUT_PER_BYTE: usize = 400;
 /// Maximum retry delay of a client: the longest that a node may request, plus half.
 const PAUSE_MAX_MS: u128 = 15_000;
 
-/// The first byte says which answer the rest is.
+/// The first byte selects the response type as which the rest is decoded.
 pub fn response(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let Some((name, read)) = DECODERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
@@ -34,7 +34,7 @@ pub fn response(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// The first byte is a status code, the rest its details. A denial is not tried again, and no pause is endless.
+/// The first byte is a status code, the rest its details. The client must not retry a denial, and its retry delay must be bounded.
 pub fn refusal(bytes: &[u8]) -> Verdict {
     let Some((code, details)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let error = status((*code % 17).into(), details);

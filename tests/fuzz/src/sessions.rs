@@ -76,7 +76,7 @@ fn check_output(fixture: &Fixture, done: &SessionOutput) -> Verdict {
     }
 }
 
-/// The signature verifies over what the client asked for, and both have voted for it.
+/// Asserts that the signature covers the client's content, and that both signers have voted for it.
 fn assert_valid(fixture: &Fixture, result: &SignResult) {
     let content = &fixture.subject().intent().content.clone();
     assert_eq!(&result.signed_bytes, content, "something else is signed");

@@ -33,7 +33,7 @@ static SIGNED: LazyLock<BTreeSet<(String, Vec<u8>)>> = LazyLock::new(|| {
 /// every key.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let (ours, wire) = (Envelope::decode(bytes), v1::Envelope::decode(bytes));
-    assert_eq!(ours.is_ok(), wire.is_ok(), "two readers");
+    assert_eq!(ours.is_ok(), wire.is_ok(), "the two decoders disagree");
     let Ok((ours, wire)) = ours.and_then(|ours| wire.map(|wire| (ours, wire))) else {
         return Verdict::from_message("not protobuf");
     };
@@ -50,7 +50,7 @@ pub fn envelope(bytes: &[u8]) -> Verdict {
     Verdict::Accepted(format!("{} signatures, verified: {verified}", ours.signatures.len().min(3)))
 }
 
-/// Signed by either key.
+/// Example envelopes, signed with an Ed25519 key and with a P-256 key.
 pub fn envelopes() -> Vec<Vec<u8>> {
     let seal = |key: &SigningKey| [PAYLOAD_TYPE, "t", ""].map(|kind| key.seal(kind, b"what was signed".to_vec()));
     KEYS.iter().flat_map(seal).map(|envelope| envelope.encode_to_vec()).collect()
@@ -86,7 +86,7 @@ pub fn statement(bytes: &[u8]) -> Verdict {
     assert!(HsmKeyCertificate { signed_records: one.clone() }.verify(roster).is_err());
     assert!(UnfreezeCertificate { votes: one }.verify(roster).is_err());
     let kinds: Vec<_> = read.iter().filter_map(|(kind, body)| body.as_ref().map(|body| (*kind, body))).collect();
-    assert!(kinds.len() < 2, "one statement, two meanings: {kinds:?}");
+    assert!(kinds.len() < 2, "one message verifies as several types: {kinds:?}");
     match kinds.first() {
         Some((kind, body)) => {
             assert_eq!(Some(*body), payload(&statement).as_ref(), "{kind}: re-encoding differs");

@@ -1,4 +1,4 @@
-//! Fuzzes the parsers of short strings and keys. Each value must have one spelling, or one meaning.
+//! Fuzzes the parsers of short strings and keys. A parsed value must format back to the same text. Where several spellings are allowed, as for durations, the value is checked independently.
 
 use crate::target::Verdict;
 use crate::world;
@@ -140,7 +140,7 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
             let read = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1].map(|scheme| (scheme, low_s(scheme, bytes)));
             for (scheme, low) in &read {
                 if let Ok(low) = low {
-                    assert_eq!(low_s(*scheme, low).as_ref(), Ok(low), "lower than the lower one");
+                    assert_eq!(low_s(*scheme, low).as_ref(), Ok(low), "normalising s is not idempotent");
                     assert_eq!(low[..32], bytes[..32], "another r");
                 }
             }

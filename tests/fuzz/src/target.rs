@@ -6,7 +6,7 @@ use crate::{
 };
 use std::fmt::Debug;
 
-/// One decoder, or one family that reads the same bytes.
+/// A fuzz target: one decoder, or a group of related decoders.
 #[derive(Clone, Copy)]
 pub struct Target {
     /// The name used in commands, and for the target's directory in `corpus/`.

@@ -41,7 +41,7 @@ pub fn psbt(content: &[u8]) -> Verdict {
     Verdict::Accepted(format!("{} paid, {} kept", facts.payouts.len(), facts.retained.len()))
 }
 
-/// One for each type of address, and one of version 2.
+/// Example PSBTs: one for each address type, and one in PSBT version 2.
 pub fn psbts() -> Vec<Vec<u8>> {
     let example = |kind| {
         let own = |steps: [u32; 2]| {

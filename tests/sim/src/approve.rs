@@ -1,6 +1,6 @@
 //! Simulates requests that are pending approval, as in `apps/node/src/pipeline/approval.rs` and `approval/gossip.rs`.
 //! The node that the client called stores the request as pending and announces it to the others, in packets that may be
-//! lost. Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them.
+//! lost. Approvers submit verdicts (signed approvals or rejections) to nodes, which verify, store and forward them.
 //! The node that the client called signs once there are enough approvals.
 
 use crate::cluster::{Cluster, Interruption};
@@ -30,13 +30,13 @@ pub(crate) struct PendingVerdict {
 }
 
 impl Cluster {
-    /// Schedules an approver's signed statement about a request, to reach `at` at a random time.
+    /// Schedules an approver's signed verdict on a request, to reach `at` at a random time.
     pub fn submit_verdict(&mut self, at: &NodeName, request: &Envelope, verdict: &Envelope) {
         let (request, verdict) = (request.clone(), verdict.clone());
         self.pending_verdicts.push(PendingVerdict { at: at.clone(), request, verdict, tries: 0 });
     }
 
-    /// Randomly delivers a scheduled statement. Returns whether it tried to.
+    /// Randomly delivers a scheduled verdict. Returns whether it tried to.
     pub(crate) fn maybe_deliver_verdict(&mut self, idle: bool) -> bool {
         let probability = if idle { 0.3 } else { 0.05 };
         if self.pending_verdicts.is_empty() || !self.rng.random_bool(probability) {
@@ -51,14 +51,14 @@ impl Cluster {
         true
     }
 
-    /// Submits the statement to its node. Returns whether the node's response is final.
+    /// Submits the verdict to its node. Returns whether the node's response is final.
     fn deliver_verdict(&mut self, pending: &PendingVerdict) -> bool {
         let at = &pending.at;
         if !self.is_up(at) {
             return false;
         }
         if self.is_attacking(at) {
-            // A malicious leader does not forward the statement.
+            // A malicious leader does not forward the verdict.
             return true;
         }
         let verified = admit::verify_intent(&self.world.bundle, pending.request.clone()).expect("clients are honest");
@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    /// Stores an approver's statement unless it is already known. Returns whether it was new.
+    /// Stores an approver's verdict unless it is already known. Returns whether it was new.
     fn store_verdict(
         &mut self,
         at: &NodeName,
@@ -144,7 +144,7 @@ impl Cluster {
         }
         let Ok(mut changed) = self.accept_pending(at, from, &verified, owner) else { return };
         for verdict in verdicts {
-            // A statement that is invalid here may be valid elsewhere, so continue with the others.
+            // A verdict that is invalid here may be valid elsewhere, so continue with the others.
             match self.store_verdict(at, &verified, verdict) {
                 Ok(is_new) => changed |= is_new,
                 Err(Interruption::Refused(_)) => {}

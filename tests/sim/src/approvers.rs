@@ -17,7 +17,7 @@ use tally_signer::approval::ApprovalQuery;
 /// The client whose requests need approval.
 pub const DESK: &str = "desk";
 
-/// Approvals of the treasury that the desk's rule needs.
+/// The number of approvals from the group `treasury` that a request from `desk` needs.
 pub const NEEDED: usize = 2;
 
 /// The treasury without carol, who operates the desk.
@@ -27,7 +27,7 @@ const ELIGIBLE: [&str; 2] = ["alice", "bob"];
 const KEYS: [(&str, &[&str]); 4] =
     [("alice", &["alice", "alice-2"]), ("bob", &["bob"]), ("carol", &["carol"]), ("dora", &["dora"])];
 
-/// The key of that name; any other name is a stranger's.
+/// Derives a key from its name. A name that is not in `KEYS` gives a key that the bundle does not list.
 pub fn key_of(name: &str) -> SigningKey {
     let seed = tally_domain::digest::TaggedHash::new("sim/person").field(name.as_bytes()).finish();
     SigningKey::ed25519(&seed.0)

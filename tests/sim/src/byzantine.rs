@@ -65,7 +65,7 @@ pub enum Behaviour {
     WrongSeed,
     /// Proposes the first presignature that it has proposed, every time.
     SamePresignature,
-    /// Sends a handshake for a different subject.
+    /// Sends a handshake with a different digest of the session's parameters.
     WrongSubject,
     /// Claims to have seen different handshakes.
     FlipEcho,
@@ -81,9 +81,9 @@ pub enum Behaviour {
     PartialForHello,
     /// Sends every message twice.
     Twice,
-    /// Many messages of a far later stage.
+    /// Sends more messages for a later stage than a member buffers.
     Flood,
-    /// The protocol message of an earlier session.
+    /// Replays the protocol message of an earlier session.
     Replay,
     /// A vote for another digest.
     VoteDigest,
@@ -190,7 +190,7 @@ impl MaliciousMember {
         out.into_iter().map(|bytes| Body::Session { key, bytes }).collect()
     }
 
-    /// Changes a proposal with a presignature, or the reply to an offer.
+    /// Changes a proposal with a presignature, or the member's reply in direct (single-call) signing.
     fn tamper_call(&mut self, cluster: &Cluster, body: &mut Body) {
         let offer = match body {
             Body::Propose { request, .. } => Arc::make_mut(request).proposal.pooled.as_mut().and_then(|pooled| {

@@ -1,4 +1,4 @@
-//! The invariants that must hold after a run, and the procedure that drives its requests to completion.
+//! The invariants that must hold after a run, and the procedure that drives its requests to completion. Labels such as I1 name the invariants that the [crate documentation](crate) lists.
 
 use crate::approvers::BundleApprovers;
 use crate::cluster::Cluster;
@@ -19,7 +19,7 @@ use tally_ports::store::{AttemptRow, AttemptState};
 use tally_signer::admit;
 use tally_signer::result::check;
 
-/// Calls for one request after the faults have stopped: each may find one more attempt that was left unfinished.
+/// Maximum number of calls for one request after the faults have stopped. Each call may find one more attempt that was left unfinished.
 const RETRIES_MAX: usize = 8;
 
 impl Cluster {
@@ -38,7 +38,7 @@ impl Cluster {
         }
     }
 
-    /// Checks I1 and I3 over all quorum certificates on honest nodes' disks.
+    /// Checks that a request has one digest (I1) and that no nonce is reused (I3), over all quorum certificates on honest nodes' disks.
     fn verify_certificates(&mut self, honest: &BTreeSet<NodeName>) {
         let mut digests = BTreeMap::new();
         let mut nonces: BTreeMap<_, VoteBody> = BTreeMap::new();
@@ -70,7 +70,7 @@ impl Cluster {
         self.verify_order(honest);
     }
 
-    /// I4: the certified reservations of two requests within one horizon share no unit of a limit bucket.
+    /// I4: two requests never have certified reservations for overlapping ranges of a limit bucket, unless the earlier reservation has expired or both are for the same one-time effect.
     fn verify_reservations(&mut self, honest: &BTreeSet<NodeName>) {
         let mut certified: Vec<VoteBody> = Vec::new();
         for journal in honest.iter().map(|n| self.journal(n)) {
@@ -118,7 +118,7 @@ impl Cluster {
         self.history.violations.extend(violations);
     }
 
-    /// I14: one result for a request over all honest nodes, and it verifies.
+    /// I14: all honest nodes that have a result for a request have the same one, and its signatures verify.
     fn verify_results(&mut self, genesis: &Genesis, requests: &[Envelope], honest: &BTreeSet<NodeName>) {
         let mut results: BTreeMap<_, Vec<u8>> = BTreeMap::new();
         let mut violations = Vec::new();

@@ -58,7 +58,7 @@ pub(crate) struct Arrival {
 pub struct Cluster {
     /// The parts that do not change.
     pub world: Arc<World>,
-    /// Everything that has left the nodes so far, and the rules that it broke.
+    /// Everything that has left the nodes so far, and any invariant violations.
     pub history: History,
     pub(crate) nodes: BTreeMap<NodeName, Node>,
     pub(crate) rng: StdRng,
@@ -90,7 +90,7 @@ pub struct Cluster {
     pub(crate) pending_verdicts: Vec<PendingVerdict>,
     responses: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
     pub(crate) faults: Faults,
-    /// The guard that a test has switched off.
+    /// The safety mechanism that a test has switched off.
     pub(crate) disabled_guard: Option<Guard>,
     partition: BTreeSet<NodeName>,
     pub(crate) skew_ms: BTreeMap<NodeName, u64>,
@@ -176,8 +176,7 @@ impl Cluster {
         self.nodes[name].live.is_some()
     }
 
-    /// From now on every node frees a request id even after a vote outside an attempt, as the first release did. It
-    /// shows that the checks of a run find this fault.
+    /// Reintroduces a bug of the first software version, to show that the invariant checks detect it: every node frees a request ID even after it has voted for the request's limit reservations as a non-signer.
     pub fn forget_votes(&mut self) {
         self.nodes.values_mut().for_each(|node| node.journal.forget_votes());
     }

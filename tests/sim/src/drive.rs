@@ -39,7 +39,7 @@ pub(crate) struct Inbox {
 /// An open session; closed on drop.
 pub(crate) type InboxHandle = Rc<Inbox>;
 
-/// The name under which a session's pending check is kept.
+/// The ID of a session's pending-check marker (see [`tally_signer::checks`]).
 pub(crate) fn check_id(session: SessionKey) -> Digest {
     Digest::of(&session)
 }

@@ -17,7 +17,7 @@ impl Cluster {
 pub struct Faults {
     /// A packet is lost.
     pub drop: f64,
-    /// A partial signature is lost, which leaves an attempt half released.
+    /// A partial signature is lost, so its receiver cannot complete the signature.
     pub drop_partial: f64,
     /// A packet arrives twice.
     pub duplicate: f64,
@@ -81,7 +81,7 @@ impl Faults {
         }
     }
 
-    /// Everything goes wrong now and then.
+    /// The base probability of each fault, which [`Faults::random`] scales.
     const ALL: Self = Self {
         drop: 0.02,
         drop_partial: 0.08,

@@ -1,5 +1,4 @@
-//! Guards that a test switches off, to show that the checks of a run notice it. The switches are on the simulator's
-//! side of the ports: no shipped program has one.
+//! Guards are safety mechanisms that a test can switch off, to show that the invariant checks detect their absence. The switches exist only in the simulator, never in a shipped program.
 
 use crate::cluster::Cluster;
 use crate::journal::RequestKey;
@@ -8,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tally_domain::{KeyName, NodeName};
 use tally_ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, Write, WriteBatch};
 
-/// How often a write without fsync finds that the operating system has flushed the writes before it.
+/// The probability that a write without fsync finds that the operating system has flushed the writes before it.
 const FLUSHED: f64 = 0.2;
 
 /// A guard of every node.

@@ -59,7 +59,7 @@ pub struct History {
     pub counts: BTreeMap<&'static str, u64>,
     partials: BTreeMap<NodeAttempt, Vec<u8>>,
     abandonments: BTreeSet<NodeAttempt>,
-    /// Each node's part in each of its sessions.
+    /// The request and attempt of each session at each node.
     parts: BTreeMap<(NodeName, SessionKey), NodeAttempt>,
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
@@ -216,7 +216,7 @@ impl History {
         }
     }
 
-    /// Records that a node's machine was replaced. The old machine's promises are void, but its released partial
+    /// Records that a node's machine was replaced. The old machine's promises to abandon attempts no longer apply, but its released partial
     /// signatures still exist.
     pub(crate) fn record_replacement(&mut self, node: &NodeName) {
         self.abandonments.retain(|(by, ..)| by != node);
@@ -292,7 +292,7 @@ impl History {
         self.releases.extend(releases);
     }
 
-    /// I5: no window of the limit's length holds more than the limit.
+    /// I5: the amounts signed within any period as long as the limit's window add up to at most its maximum.
     pub(crate) fn verify_limit(&mut self) {
         let Some(Limit { max, window_ms }) = self.world.limit else { return };
         let within = |from: UnixMillis| -> u128 {

@@ -123,7 +123,7 @@ impl Host for SimHost {
         self.with(|cluster, at| cluster.open_inbox(at, session, members))
     }
 
-    /// A simulated start does not count marks: a schedule crashes nodes far more often than the bound allows.
+    /// Unlike a real node, a simulated one does not count leftover pending-check markers as interruptions when it starts. Simulated crashes are so frequent that peers would soon be blocked (see [`tally_signer::checks`]).
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
         let times = self.with(|cluster, at| cluster.journal(at).interruptions(&record.name, peer));
         checks::check_interruptions(times, &record.name, self.name(), peer)

@@ -84,12 +84,12 @@ impl Journal {
         }
     }
 
-    /// From now on this node frees a request id even after a vote outside an attempt.
+    /// Injects a bug: this node frees a request ID even after voting for its limit reservations as a non-signer.
     pub(crate) fn forget_votes(&mut self) {
         self.rows.forgets_votes = true;
     }
 
-    /// Loses an attempt's row, against the store's rules.
+    /// Injects a fault by deleting an attempt's row, which a real store never does.
     pub(crate) fn forget(&mut self, attempt: &AttemptId) {
         self.rows.attempts.remove(&rows::attempt_key(attempt));
     }

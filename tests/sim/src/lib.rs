@@ -4,11 +4,11 @@
 //! The network loses, duplicates and reorders packets, and partitions. Disks are slow, nodes crash before and after
 //! writes, calls are dropped, and leaders race. Both members and leaders can be malicious.
 //!
-//! Does: runs a schedule, records everything that the nodes send, and reports violated invariants. The same seed
+//! Does: runs a schedule (one sequence of events and faults), records everything that the nodes send, and reports violated invariants. The same seed
 //! produces the same schedule.
 //!
 //! The invariants are as follows. A request has one digest (I1), and a nonce has one partial signature (I2, I3).
-//! Certified reservations are disjoint, and no limit is exceeded (I4, I5). Every release and vote is durable first (I7,
+//! Certified reservations are disjoint, and no limit is exceeded (I4, I5). Every partial signature and vote is durable before it is sent (I7,
 //! I8). No honest node is banned (I13). No node uses a key that it knows to be frozen. No node votes or releases for a
 //! request that was rejected or has too few approvals. A request's result never changes (I14). The audit logs verify
 //! together (I15). Every request completes once the faults stop.
@@ -19,12 +19,12 @@
 //! These parts are the simulator's own, so a run proves nothing about their counterparts in `apps/node/`:
 //! - the ports (`host`), the handlers that verify an intent (`serve`), and the loop that carries out a session's
 //!   actions and stops at a ban (`drive`);
-//! - when presignatures are ordered, and from whom (`presign`);
+//! - when presignatures are requested, and from whom (`presign`);
 //! - the log entries of decisions (`decisions`), and the charges of its one limit (`world`);
-//! - how approvals are stored and gossiped (`approve`), how freezes are gossiped (`freeze`), heartbeats (`greet`), and
+//! - how approvals are stored and gossiped (`approve`), how freezes are gossiped (`freeze`), heartbeats (`heartbeat`), and
 //!   the leader of key generation (`genesis`). Their checks are those of `tally-signer`.
 //!
-//! Machines are replaced, join and leave (`roster`), and new ones run the shipped state sync (`hand_over`). The
+//! Machines are replaced, join and leave (`roster`), and new ones run the shipped state sync (`state_sync`). The
 //! simulator has no bundle votes, no cancellation and no HSM keys.
 
 #![expect(

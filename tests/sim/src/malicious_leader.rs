@@ -74,7 +74,7 @@ struct LedSession {
 }
 
 impl Cluster {
-    /// Makes this node the malicious leader. `spare` holds client intents that it may misuse.
+    /// Makes this node the malicious leader. `spare_intents` holds client intents that it may misuse.
     pub fn corrupt_leader(&mut self, node: &NodeName, spare: Vec<Envelope>) {
         self.attacker = Some(MaliciousLeader {
             node: node.clone(),

@@ -39,7 +39,7 @@ pub(crate) struct RunningNode {
     guards: BTreeMap<RequestKey, Weak<()>>,
     pub(crate) holds: Arc<Holds>,
     pub(crate) pool: Arc<Pool>,
-    /// Bans of this start, which may not be on the disk yet.
+    /// Bans imposed since the node last started, which may not be on the disk yet.
     pub(crate) bans: BTreeSet<(KeyName, NodeName)>,
     pub(crate) inboxes: BTreeMap<SessionKey, Weak<Inbox>>,
     /// Messages that arrived before their session began.
@@ -108,7 +108,7 @@ impl Node {
 }
 
 impl RunningNode {
-    /// Takes a request, unless another task has it.
+    /// Locks a request, unless another task holds its lock.
     pub(crate) fn try_lock(&mut self, request: RequestKey) -> Option<Rc<()>> {
         let holder = self.guards.entry(request).or_default();
         (holder.strong_count() == 0).then(|| Rc::new(())).inspect(|guard| *holder = Rc::downgrade(guard))

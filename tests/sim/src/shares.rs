@@ -32,8 +32,8 @@ use tally_signer::shares::switch::CertifiedEpoch;
 use tally_signer::shares::{ChangeShares, admit_change};
 use tally_signer::sign_session::Event;
 
-/// The probability that a node misses a call (`AWAY`), and that a session's message or write is lost or corrupted
-/// (`MISHAP`).
+/// The probability that a node misses a call (`MISS_RATE`), and that a session's message or write is lost or corrupted
+/// (`FAULT_RATE`).
 const MISS_RATE: f64 = 0.06;
 const FAULT_RATE: f64 = 0.01;
 
@@ -51,7 +51,7 @@ pub struct ShareChangeRun {
     prepared: Vec<(Envelope, KeyRecord)>,
     is_healed: bool,
     rng: StdRng,
-    /// Disables the guard, so that no node stores its vote.
+    /// Injects a bug that the checks must detect: no node stores its vote.
     pub forgets_votes: bool,
     /// Every quorum certificate that was made, whether or not a node has seen it.
     pub certified: Vec<CertifiedEpoch>,
@@ -213,7 +213,7 @@ impl ShareChangeRun {
     }
 
     /// Builds the request that an operator would make: a repair if one is needed, otherwise a refresh or a reshare that
-    /// leaves a share to spare.
+    /// has more holders than its threshold.
     fn request(&mut self, active: &KeyRecord) -> Envelope {
         let lost: BTreeSet<_> =
             active.participants.iter().filter(|holder| self.share(holder, active).is_none()).cloned().collect();

@@ -57,7 +57,7 @@ permit (principal in Group::"payouts", action == Action::"unfreeze", resource);
 permit (principal in Group::"payouts", action == Action::"create_key", resource);
 "#;
 
-/// Only for [`World::of_lists`]: the results in `tests/compat/examples` name the bundle without it.
+/// Only for [`World::of_lists`]: adding this rule everywhere would change the bundle digest that the results in `tests/compat/examples` contain.
 const RULE_FOR_LISTS: &str = r#"
 @id("inputs")
 permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");
@@ -104,7 +104,7 @@ impl World {
         Self::of(signers, witnesses, limit, false)
     }
 
-    /// A cluster whose Taproot key signs three digests of each [note](Self::note), each with another child.
+    /// A cluster whose Taproot key signs three digests of each [note](Self::note), each with a different child key.
     pub fn of_lists(signers: u8) -> Self {
         Self::of(signers, 0, None, true)
     }

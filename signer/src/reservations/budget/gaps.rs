@@ -49,7 +49,7 @@ impl Gaps {
         self.insert(free);
     }
 
-    /// Units of the `count` largest gaps.
+    /// The total size of the `count` largest gaps.
     pub(super) fn sum_of_largest(&self, count: usize) -> u128 {
         self.by_size.iter().rev().take(count).fold(0, |sum, (units, _)| sum.saturating_add(*units))
     }

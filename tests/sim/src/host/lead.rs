@@ -86,7 +86,7 @@ impl LeaderHost for SimHost {
         self.log_refusal(permit.subject().verified(), origin, refusal).await
     }
 
-    /// The simulation logs every permit, so the last entry is this one.
+    /// Does nothing, because the simulator logs the policy decision again on every call.
     async fn log_budget_found(&self, _: &Permit, _: &Origin) -> Result<(), Refusal> {
         Ok(())
     }

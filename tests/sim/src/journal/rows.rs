@@ -23,7 +23,7 @@ use tally_ports::store::{
     RequestRow, RequestState, RetirementRow, StateSyncRow, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow,
 };
 
-/// SQLite's tables as maps, without the vault.
+/// SQLite's tables as maps, except those that store cards.
 #[derive(Clone, Default)]
 pub(super) struct Rows {
     pub requests: BTreeMap<RequestKey, RequestRow>,
@@ -62,7 +62,7 @@ pub(super) struct Rows {
     pub peer_heads: BTreeMap<NodeName, PeerHead>,
     pub peer_records: BTreeMap<NodeName, Vec<u8>>,
     pub checkpoint: Option<CheckpointRow>,
-    /// The first checkpoint in each part of the log.
+    /// The first checkpoint in each block of `FRONTIER_EVERY` audit log entries.
     pub old_checkpoints: BTreeMap<u64, CheckpointRow>,
     pub entries: Vec<Vec<u8>>,
     pub contents: BTreeMap<ContentId, u64>,
@@ -98,7 +98,7 @@ impl Rows {
         self.pending.get(key).filter(|row| !has_ended(row))
     }
 
-    /// A tenant's requests that have ended, the last one first.
+    /// A tenant's requests that expired while pending approval, the most recent first.
     pub fn ended(&self, tenant: &Tenant) -> Vec<&PendingApprovalRow> {
         let mut ended: Vec<_> = self.pending.values().filter(|row| has_ended(row) && row.tenant == *tenant).collect();
         ended.sort_by_key(|row| std::cmp::Reverse(row.at));

@@ -63,13 +63,13 @@ pub enum Attack {
     ReservationsTooLarge,
     /// Reserves units beyond the limit, by overstating the bucket's budget.
     ReservationsOverstateBudget,
-    /// A shorter window, after which the same units would be free again.
+    /// Claims a shorter limit window, after which the same units would be free again.
     ReservationsWithShorterWindow,
     /// Reserves on one more limit bucket than is charged.
     ReservationsInExtraBucket,
     /// Reserves units outside the limit bucket.
     ReservationsOutsideBucket,
-    /// Reserves nine ranges.
+    /// Reserves nine ranges, where eight are allowed.
     ReservationsInNineRanges,
     /// Reserves ranges that overlap.
     ReservationsOverlap,
@@ -77,15 +77,15 @@ pub enum Attack {
     ReservationsRepeatBucket,
     /// Sends bytes that are not valid reservations.
     ReservationsMalformed,
-    /// Issued six seconds ago.
+    /// Dates its reservations six seconds in the past, beyond the clock tolerance.
     ReservationsBackdated,
-    /// Issued six seconds in the future.
+    /// Dates its reservations six seconds in the future.
     ReservationsPostdated,
     /// Issued as far in the past or the future as is just allowed.
     ReservationsAtClockTolerance,
-    /// The units of an earlier request of its own.
+    /// Reserves the same range as an earlier request that it led.
     ReservationsOfAnEarlierRequest,
-    /// The last unit of an earlier request, and then free ones.
+    /// Reserves a range that overlaps an earlier request's by one unit.
     ReservationsWithOneUnitTaken,
     /// Reserves at four positions for one request, where three are allowed.
     ReservationsAtFourPositions,
@@ -103,7 +103,7 @@ pub enum Attack {
     VotesWithheldFromOne,
     /// Passes on one vote too few.
     VotesTooFew,
-    /// Passes on one voter's vote for two.
+    /// Forwards one voter's vote twice, in place of a second voter's.
     VotesDuplicateVoter,
     /// Passes on a forged vote in a voter's name.
     VotesForged,

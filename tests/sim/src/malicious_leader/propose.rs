@@ -201,7 +201,7 @@ impl Cluster {
         ProposeRequest { envelope, bundle, verdicts: approvals, proposal }
     }
 
-    /// The attempt number that it claims, and the promises that it shows.
+    /// Returns the attempt number that the leader claims, and its supposed proof that earlier attempts were abandoned.
     fn attempt(&mut self, at: &NodeName, envelope: &Envelope, peers: &[NodeName]) -> (Attempt, Vec<SignedMessage>) {
         let request = |envelope: &Envelope| {
             let intent = tally_domain::Intent::read_unverified(envelope).expect("an honest intent");

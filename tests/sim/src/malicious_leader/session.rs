@@ -18,7 +18,7 @@ use tally_signer::session::{Action, SessionError};
 use tally_signer::sign_session::{Event, SignSession};
 
 impl Cluster {
-    /// All members have agreed.
+    /// Starts the leader's state machine, once all members have accepted the proposal.
     pub(super) fn open_session(&mut self, key: SessionKey) {
         let session = self.attacker().sessions.get_mut(&key).expect("the session exists");
         let start = session.start.take().expect("a session that has not begun");
