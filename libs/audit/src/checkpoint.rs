@@ -1,4 +1,6 @@
 //! Checkpoints (c2sp.org/tlog-checkpoint): a signature over a log's size and root hash.
+//!
+//! A checkpoint is stored as a signed note, the text format in [`crate::note`].
 
 use crate::merkle::Frontier;
 use crate::note::{self, BadNote};

@@ -41,7 +41,8 @@ pub const ENTRY_VERSION: u32 = 1;
 /// of 16 nodes (about the same). The rest is headroom for future event kinds.
 pub const ENTRY_MAX_BYTES: usize = 1024 * 1024;
 
-/// Bytes of detached content per entry. This is no more than an intent's size, so log readers need no larger pages.
+/// Bytes of detached content per entry. This is no more than an intent's size, so it does not enlarge the batches in
+/// which the log is read.
 pub const CONTENT_CHUNK_BYTES: usize = 64 * 1024;
 
 /// One audit log entry.
@@ -49,7 +50,7 @@ pub const CONTENT_CHUNK_BYTES: usize = 64 * 1024;
 pub struct Event {
     /// The node whose log this is.
     pub node: NodeName,
-    /// The run of the node that wrote the entry.
+    /// The number of times that the node had started when it wrote the entry.
     pub incarnation: Incarnation,
     /// The node's own clock.
     pub time: UnixMillis,
@@ -255,7 +256,7 @@ pub enum EventBody {
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
     RestoreAccepted {
-        /// The [`tally_domain::restores::Acceptance`] signed by that operator's node.
+        /// The [`tally_domain::restored::Acceptance`] signed by that operator's node.
         message: SignedMessage,
     },
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
@@ -311,27 +312,27 @@ pub struct LoggedSignature {
 /// The sender of an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// The client itself: this node leads.
+    /// The client sent the intent directly, so this node is the request's leader.
     Client(ClientId),
-    /// Another node leads.
+    /// This peer forwarded the intent as the request's leader.
     Peer(NodeName),
 }
 
 /// This node's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// A rule permits it.
+    /// A policy rule permits the request.
     Permitted {
         /// Id of the rule.
         rule: String,
     },
-    /// Denied, or not a request that can be decided.
+    /// The policy denies the request, or the node refuses it for another reason.
     Refused {
         /// A [`tally_domain::Reason`] code.
         reason: String,
         /// The deciding rule or the nearest miss. Empty if no rule was evaluated.
         rule: String,
-        /// The first condition of it that failed; empty where there is none.
+        /// The first condition of that rule that failed. Empty if there is none.
         condition: String,
     },
 }

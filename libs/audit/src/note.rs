@@ -24,21 +24,21 @@ const TYPE_P256: &[u8] = b"\xfftally/ecdsa-p256-sha256";
 #[non_exhaustive]
 pub enum BadNote {
     /// Larger than [`NOTE_MAX_BYTES`].
-    #[error("the note is larger than {} bytes", NOTE_MAX_BYTES)]
+    #[error("the checkpoint note is larger than {} bytes", NOTE_MAX_BYTES)]
     Oversized,
     /// Not text, an empty line and exactly one signature line.
-    #[error("the note is malformed: expected text, an empty line and one signature line `— NAME BASE64`")]
+    #[error("the checkpoint note is malformed: expected text, an empty line and one signature line `— NAME BASE64`")]
     Form,
     /// Signed under another name or with another key.
-    #[error("the note is signed with another key instead of the expected one")]
+    #[error("the checkpoint note is signed with another key instead of the expected one")]
     OtherKey,
     /// The signature does not verify.
-    #[error("the note's signature does not verify")]
+    #[error("the checkpoint note's signature does not verify")]
     Signature,
     /// The text is not the canonical form of origin, size and root.
     #[error(
-        "the note's text is not a valid checkpoint: expected the origin, the size in decimal and the root in \
-         base64, one per line"
+        "the checkpoint note's text is not a valid checkpoint: expected the origin, the size in decimal and the root \
+         in base64, one per line"
     )]
     Checkpoint,
     /// The checkpoint of another log.

@@ -12,6 +12,9 @@
 //! Verification does not re-evaluate policy or decode content again. It trusts the node's permits, and assumes that no
 //! limit applied if the node asked for no votes. Once a node has rewritten its log, events that involved no peer, such
 //! as denials, cannot be recovered.
+//!
+//! A "permit" is a logged policy decision that allows a request. A "finding" is a fault that fails verification,
+//! whereas a warning does not. A "walk" is the pass over one log, from its first entry to its last.
 
 mod bundles;
 mod finding;

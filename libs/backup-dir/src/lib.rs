@@ -2,6 +2,9 @@
 //!
 //! Does: writes files atomically and reads them back from the device; lists, reads and destroys files. Every call
 //! blocks. Does not: decrypt backups, or create the directory, which would hide an unmounted disk.
+//!
+//! A recovery drill is an offline test that the backups can be decrypted and used. Its result is stored in the
+//! directory as a "receipt".
 
 use rustix::fs::{Advice, OFlags};
 use std::collections::BTreeMap;

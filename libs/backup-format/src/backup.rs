@@ -26,7 +26,7 @@ const FIELD_PREFIX: &str = "about-";
 pub struct Draft {
     /// Identifies the item that is backed up.
     pub label: Label,
-    /// Public facts: one line of printable ASCII each, under names without a colon.
+    /// Unencrypted metadata: one line of printable ASCII each, under names without a colon.
     pub fields: BTreeMap<String, String>,
     /// Keys that an HSM has wrapped to the recovery key.
     pub wrapped: Vec<Vec<u8>>,
@@ -40,7 +40,7 @@ pub struct Draft {
 pub struct Backup {
     /// Identifies the item that is backed up.
     pub label: Label,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
     /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
@@ -82,7 +82,7 @@ impl Backup {
     /// Decrypts the secret.
     ///
     /// # Errors
-    /// [`RecoveryError::OtherKey`], `DecryptionFailed`, and those of the opener.
+    /// [`RecoveryError::OtherKey`], `DecryptionFailed`, and any error of the `decryptor`.
     pub fn open(&self, decryptor: &dyn Decryptor) -> Result<SecretBytes, RecoveryError> {
         if decryptor.id() != self.recovery_key {
             return Err(RecoveryError::OtherKey { needed: self.recovery_key, given: decryptor.id() });

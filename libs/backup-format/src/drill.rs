@@ -1,4 +1,7 @@
 //! The receipt that a recovery drill writes to the backup directory, to report its result to the node.
+//!
+//! A drill is an offline test that the backups can be decrypted and used. It includes signing with canary keys, which
+//! exist only for such tests.
 
 use crate::error::{RecoveryError, text};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,8 @@
 //! Errors about recovery keys, recovery shares and backups. No error contains secret data.
+//!
+//! The "locked" private key is the recovery key's private half, encrypted so that the recovery shares unlock it. A
+//! "grant" lets one new machine decrypt specific files. A "manifest" is a machine's signed list of its HSM backup
+//! files.
 
 use tally_domain::text::NotText;
 use tally_domain::{Digest, KeyName, NodeName};
@@ -9,14 +13,15 @@ use tally_domain::{Digest, KeyName, NodeName};
 pub enum RecoveryError {
     #[error(transparent)]
     NotText(#[from] NotText),
-    #[error("it is larger than {most} bytes")]
+    #[error("the input is larger than {most} bytes, the maximum for its kind: check that it is the right file")]
     TooLarge { most: usize },
     #[error(
-        "it is not a valid recovery key: expected an RSA `PUBLIC KEY` in PEM format, as written by `tally-recover \
-         keygen`"
+        "the input is not a valid recovery key: expected an RSA `PUBLIC KEY` in PEM format, as written by \
+         `tally-recover keygen`"
     )]
     NotAKey,
-    #[error("it contains an unencrypted private key, which must stay offline: supply only the public key")]
+    #[error("the recovery key file contains an unencrypted private key, which must stay offline: supply only the \
+         public key")]
     PrivateInPublic,
     #[error("the locked private key in the recovery key file is damaged: use another copy of the file")]
     LockDamaged,
@@ -30,7 +35,7 @@ pub enum RecoveryError {
     #[error("{needed} of {parts} is not a valid split: the threshold must be between 2 and the number of recovery \
          shares, and there can be at most {most} shares", most = crate::RECOVERY_SHARES_MAX)]
     BadSplit { needed: u8, parts: u8 },
-    #[error("it is not a valid recovery share: a recovery share begins with `tallypart1`")]
+    #[error("the input is not a valid recovery share: a recovery share begins with `tallypart1`")]
     NotARecoveryShare,
     #[error(
         "the recovery share has {found} characters after `tallypart1`, not {expected}: compare it with the paper \
@@ -50,7 +55,7 @@ pub enum RecoveryError {
     DuplicateRecoveryShare { number: u8 },
     #[error("too few recovery shares: {given} given, {needed} needed")]
     TooFewRecoveryShares { given: usize, needed: u8 },
-    #[error("it is not a valid backup: a backup begins with `tally-backup: 1`")]
+    #[error("the input is not a valid backup: a backup begins with `tally-backup: 1`")]
     NotABackup,
     #[error("the backup has format version {version}, but this program reads only version 1: upgrade the program")]
     Version { version: u64 },
@@ -91,9 +96,9 @@ pub enum RecoveryError {
     #[error("{} of `{key}` is missing or does not match the signed manifest: use another copy of the backup directory", page.map_or("the file".into(), |page| format!("page {page}")))]
     FileMissing { key: KeyName, page: Option<u32> },
     #[error(
-        "some of its keys can be decrypted only with the former recovery key {needed}: keep that key, and run \
-         `tallyd --restore` with a grant made with it; if it is lost, follow the instructions from `tally recovery \
-         status`"
+        "the backup needs another recovery key: some of its keys can be decrypted only with the former recovery key \
+         {needed}: keep that key, and run `tallyd --restore` with a grant made with it; if it is lost, follow the \
+         instructions from `tally recovery status`"
     )]
     FormerKey { needed: Digest },
     #[error("the cryptographic library has failed")]

@@ -21,7 +21,7 @@ impl Grant {
     /// Adds a file with its wrapped keys.
     ///
     /// # Errors
-    /// Those of the opener.
+    /// Any error of the `decryptor`.
     pub fn add(&mut self, backup: &Backup, decryptor: &dyn Decryptor) -> Result<(), RecoveryError> {
         for ciphertext in backup.wrapped.iter().chain([&backup.file_key]) {
             self.keys.insert(Digest::of(ciphertext), decryptor.decrypt(ciphertext)?);

@@ -2,6 +2,10 @@
 //!
 //! Each machine signs one manifest, which holds the digest of each key's file. A token domain's file holds the digests
 //! of its pages. A missing, changed, outdated or forged file is therefore detected.
+//!
+//! A "page" is a numbered group of a token domain's rows, stored in its own file. An "image" is the backed-up copy of
+//! database rows. A "copy" is an HSM key wrapped under a single-use AES "carrier" key, which is in turn encrypted to
+//! the recovery key. A `Draft` is a backup file before encryption.
 
 use crate::{Backup, Decryptor, Draft, Kind, Label, RecoveryError};
 use prost::Message;
@@ -58,7 +62,7 @@ impl Machine {
         Self { cluster, node, id: Digest::of(identity.to_string().as_bytes()), identity }
     }
 
-    /// All machines that have had a name, newest first.
+    /// Returns all machines that have run under this node name, newest first.
     pub fn all(roster: &Roster, node: &NodeName) -> Vec<Self> {
         let named = roster.history().filter_map(|past_roster| past_roster.node(node));
         let mut all: Vec<_> =
@@ -91,13 +95,13 @@ impl Machine {
         label
     }
 
-    /// The file of a page.
+    /// Builds the unencrypted backup of one page of a token domain's rows.
     pub fn page_draft(&self, name: &KeyName, number: u32, page: &PageImage, rng: &mut impl CryptoRng) -> Draft {
         let label = self.fresh_label(Kind::Cards, name, number.into(), rng);
         Draft { label, fields: BTreeMap::new(), wrapped: Vec::new(), secret: SecretBytes::new(page.encode_to_vec()) }
     }
 
-    /// The file of a key. `generation` is that of the manifest which is to list it.
+    /// Builds the unencrypted backup of a key. `generation` is the sequence number of the manifest that will list it.
     pub fn key_draft(
         &self,
         record: &HsmKeyRecord,
@@ -223,7 +227,7 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The file of a key.
+    /// Finds, decrypts and parses the backup file of a key.
     ///
     /// # Errors
     /// [`RecoveryError::FileMissing`], `Damaged`, and those of [`Backup::open`].

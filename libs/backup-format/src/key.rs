@@ -1,5 +1,7 @@
 //! A node's recovery key: RSA-OAEP (RFC 8017, 7.1) with SHA-1, MGF1-SHA-1 and an empty label. SoftHSM 2.6 takes no
 //! other parameters, and OAEP does not rest on its hash's resistance to collisions.
+//!
+//! A key's "lock" is its private half, encrypted under a secret that is split among the custodians (see `split.rs`).
 
 use crate::error::{RecoveryError, text};
 use crate::split::LockedKey;

@@ -1,5 +1,7 @@
 //! The backups of a threshold key: a share with its record, the record's certificate, and the key's retirement or
 //! destruction.
+//!
+//! A `Draft` is a backup file before encryption. Its `Label` identifies the item and determines the file name.
 
 use crate::{Backup, Draft, Kind, Label, RecoveryError};
 use prost::Message;

@@ -28,8 +28,8 @@ pub(crate) struct LockedKey {
 }
 
 impl LockedKey {
-    /// Ends with a checksum that covers the public half too: a node must notice a damaged file before it encrypts to
-    /// it.
+    /// Encodes the locked key. The encoding ends with a checksum that covers the public half too: a node must notice a
+    /// damaged file before it encrypts to it.
     pub(crate) fn to_bytes(&self, key: Digest) -> Vec<u8> {
         let mut bytes = vec![VERSION, self.needed, u8::try_from(self.share_digests.len()).unwrap_or(u8::MAX)];
         bytes.extend(self.share_digests.iter().flat_map(|digest| digest.0));

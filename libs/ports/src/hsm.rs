@@ -1,5 +1,8 @@
 //! The HSM port: the node's identity key, share encryption, signing keys and key-encryption keys. Operations on card
 //! numbers are in `hsm/vault.rs`.
+//!
+//! To "seal" is to encrypt with authenticated encryption. A node may have a standby HSM besides its primary one. Keys
+//! are copied to the standby wrapped under a "transfer key" that the two share.
 
 mod backup;
 mod kek;
@@ -281,6 +284,6 @@ pub enum HsmError {
         detail: String,
     },
     /// More operations are queued than allowed.
-    #[error("the HSM's queue is full")]
+    #[error("the HSM's queue is full; retry later, or send fewer concurrent requests")]
     Busy,
 }

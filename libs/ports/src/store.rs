@@ -1,5 +1,8 @@
 //! The store port. A node writes in atomic write batches. The audit log entries that record a batch are
 //! committed in the same transaction.
+//!
+//! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
+//! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
 
 mod approvals;
 mod bundle;
@@ -47,7 +50,8 @@ pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {
     /// [`StoreError`], here and in all reads below.
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError>;
 
-    /// Returns up to `limit` of a tenant's requests, newest first, from before the given [position](RequestRow::place).
+    /// Returns up to `limit` of a tenant's requests, newest first, from before the given
+    /// [position](RequestRow::position).
     ///
     /// # Errors
     /// [`StoreError`].
@@ -149,7 +153,8 @@ pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {
     /// [`StoreError`].
     fn peer_head(&self, node: &NodeName) -> Result<Option<PeerHead>, StoreError>;
 
-    /// Everything else that this node remembers of a peer; see [`Write::PeerState`].
+    /// The encoded state that this node stores about a peer, apart from its incarnation and log position; see
+    /// [`Write::PeerState`].
     ///
     /// # Errors
     /// [`StoreError`].

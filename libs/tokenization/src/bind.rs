@@ -1,4 +1,6 @@
 //! Binds encrypted rows, data keys and fingerprints to their token domain.
+//!
+//! A data key encrypts card numbers. A blind-index key computes the HMAC fingerprints by which they are looked up.
 
 use crate::pan::Pan;
 use tally_domain::SecretBytes;

@@ -49,22 +49,22 @@ pub enum Call {
     },
     /// Show a token's state and the public facts of its card.
     Show {
-        /// The token.
+        /// The card token.
         token: CardToken,
     },
     /// Suspend a token: it cannot be revealed until it is resumed.
     Suspend {
-        /// The token.
+        /// The card token.
         token: CardToken,
     },
     /// Resume a suspended token.
     Resume {
-        /// The token.
+        /// The card token.
         token: CardToken,
     },
     /// Destroy the card number of a token.
     Delete {
-        /// The token.
+        /// The card token.
         token: CardToken,
     },
     /// Destroy all card numbers of the subject sent alongside the intent.

@@ -1,4 +1,7 @@
 //! A client's change to an existing token domain.
+//!
+//! A domain has up to three kinds of key. The data key encrypts card numbers, the KEK wraps the data key, and the
+//! blind-index key computes the HMAC fingerprints by which card numbers are looked up.
 
 use prost::Message as _;
 use tally_domain::intent::{BadIntent, decode_canonical};

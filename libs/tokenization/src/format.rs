@@ -1,4 +1,7 @@
 //! Card token formats, their capacities, and the check that a format has enough possible values.
+//!
+//! Some formats preserve the first and last digits of the card number. A format's capacity is the number of different
+//! card tokens that are possible for one set of preserved digits.
 
 mod capacity;
 mod generate;

@@ -1,4 +1,6 @@
 //! Rules for the versions of a domain's keys: when one has to be rotated, and when one may be destroyed.
+//!
+//! A data key encrypts card numbers, and a "seal" is one such encryption. The domain's KEK wraps its data keys.
 
 use tally_domain::token::{DataKeyNumber, VersionState};
 
@@ -41,7 +43,7 @@ pub enum KeyRefusal {
     #[error("{tokens} card tokens and {data_keys} data keys still depend on the key; finish the rotation first", tokens = .0.tokens, data_keys = .0.data_keys)]
     StillNeeded(Dependents),
     /// The key is the current one.
-    #[error("the key is the current one; rotate first")]
+    #[error("the key is the current one; rotate first, because only a previous key version can be retired")]
     Current,
     /// The key has reached its maximum number of encryptions.
     #[error("the data key has been used as often as is safe; rotate it")]

@@ -11,7 +11,7 @@ pub struct StoredLifecycle {
     pub state: StoredState,
     /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
-    /// Reveals that are left, if they are counted.
+    /// The number of times that the card number may still be revealed, or `None` for no limit.
     pub uses_left: Option<u32>,
 }
 
@@ -22,9 +22,9 @@ pub enum TokenLifecycle {
     Active(Active),
     /// It is suspended until resumed.
     Suspended(Suspended),
-    /// It has no uses left.
+    /// The card token has no reveals left.
     UsedUp(UsedUp),
-    /// It has expired.
+    /// The card token has expired.
     Expired(Expired),
     /// Its card number was destroyed.
     Shredded(Shredded),
@@ -67,13 +67,13 @@ pub struct Shredded(());
 /// Why a token cannot be revealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotUsable {
-    /// It is suspended.
+    /// The card token is suspended.
     #[error("the card token is suspended; resume it first")]
     Suspended,
-    /// It has no uses left.
+    /// The card token has no reveals left.
     #[error("the card token has been used as often as its domain allows; tokenize the card again")]
     UsedUp,
-    /// It has expired.
+    /// The card token has expired.
     #[error("the card token has expired; tokenize the card again")]
     Expired,
     /// Its card number was destroyed.

@@ -59,7 +59,7 @@ pub enum BadPan {
 /// How much of a card number to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Form {
-    /// All of it.
+    /// The whole card number.
     Full,
     /// Its last four digits.
     Masked,
@@ -69,7 +69,7 @@ pub enum Form {
 
 /// A card number as it is shown.
 pub enum RevealedPan {
-    /// All of it.
+    /// The whole card number.
     Full(Pan),
     /// Part of it, with a `*` for each hidden digit.
     Masked(String),
@@ -115,7 +115,7 @@ pub fn is_separator(character: char) -> bool {
 }
 
 impl Pan {
-    /// Reads a card number. Characters that may be [between](is_between) its digits are skipped. The caller wipes the
+    /// Reads a card number. [Separators](is_separator) between its digits are skipped. The caller wipes the
     /// input.
     ///
     /// # Errors

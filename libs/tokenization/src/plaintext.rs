@@ -1,4 +1,6 @@
 //! Finds card numbers in plain text. Such text is stored and logged as it is, so a card number in it is refused.
+//!
+//! "Plain text" means the fields of a request that are not encrypted, such as its note and key name.
 
 use crate::pan::GROUP_DIGITS;
 use crate::scrub::{CharClass, MASK, classify, is_space_or_dash, scrub};
@@ -31,8 +33,8 @@ pub fn field_with_pan(intent: &Intent) -> Option<&'static str> {
     of_own.or_else(|| in_attestations().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
 }
 
-/// The same for content with text fields of its own. Content that cannot be decoded is searched as a whole, because it
-/// is stored too.
+/// Returns the text field within an intent's content that holds a card number, if any. Content that cannot be decoded
+/// is searched as a whole, because it is stored too.
 fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
     let has_pan = |text: &str| contains_pan(text.as_bytes());
     match kind {
@@ -58,8 +60,8 @@ fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
 }
 
 /// Whether the encryption context of a KEK call contains a card number. Data must be unwrapped with its original
-/// context, and the first release detected only ASCII digits separated by spaces and dashes. Unwrap and rewrap contexts
-/// are therefore searched only for that form.
+/// context, and the first software version detected only ASCII digits separated by spaces and dashes. Unwrap and rewrap
+/// contexts are therefore searched only for that form.
 fn context_contains_pan(spec: &WrapSpec) -> bool {
     let is_new = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
     let has_pan = |text: &str| match spec.call {

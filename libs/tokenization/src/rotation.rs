@@ -1,5 +1,7 @@
 //! Key rotations, which move all card tokens of a domain to a new key, in order. A rotation can be paused. After a
 //! crash, it resumes from the last page stored with its cursor. The card tokens themselves never change.
+//!
+//! A "page" is one batch of card tokens, and the "cursor" is the last card token processed.
 
 use tally_domain::UnixMillis;
 use tally_domain::token::{CardToken, TokenDomain};

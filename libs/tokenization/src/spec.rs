@@ -47,18 +47,19 @@ pub struct DomainSpec {
 /// Whether card numbers can be revealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reversibility {
-    /// They can. They are stored under the domain's data key.
+    /// Card numbers can be revealed. They are stored encrypted with the domain's data key.
     Reversible {
         /// Where they are encrypted.
         mode: Mode,
         /// How often each card token may be revealed, or `None` for no limit.
         uses: Option<NonZeroU32>,
     },
-    /// They cannot. Only their fingerprints are stored.
+    /// Card numbers cannot be revealed. Only their fingerprints are stored.
     OneWay,
 }
 
-/// Where card numbers are encrypted. The kind of KEK decides it: a KEK-W unwraps data keys into the HSM only.
+/// Where card numbers are encrypted. The domain's KEK enforces the mode: a strict domain's KEK unwraps data keys only
+/// inside the HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     /// In the HSM. The data key never leaves it.

@@ -15,7 +15,7 @@ pub struct ApprovalPending {
     pub bundle: Digest,
     /// Digest of the summary that this node shows; an approval must sign it.
     pub summary_digest: Digest,
-    /// The node that the client asked.
+    /// The node that received the request from the client. It leads the request once it is approved.
     pub owner: NodeName,
     /// When the intent expires.
     pub expires_at: UnixMillis,

@@ -1,4 +1,6 @@
 //! Events of KEKs. They hold digests of wrapped data, never the data.
+//!
+//! A "permit" here is a logged policy decision that allows a request.
 
 use tally_domain::hsm_object::{KekId, KeyCheckValue};
 use tally_domain::{Digest, KekEvent, KekNumber, KekVersion, KeyName, RequestId, Tenant, WrapKind};
@@ -26,7 +28,7 @@ pub struct KekCreated {
     pub number: KekNumber,
     /// ID of the version's key in the HSM.
     pub id: KekId,
-    /// Its check value.
+    /// The key check value, which shows whether two HSMs hold the same key.
     pub check_value: KeyCheckValue,
 }
 
@@ -48,7 +50,7 @@ pub struct KekChanged {
 pub struct HsmKeyRestored {
     /// The key.
     pub key: KeyName,
-    /// Digest of its file.
+    /// The digest of the key's backup file.
     pub file: Digest,
     /// The versions of a KEK, as the former machine left them.
     pub versions: Vec<KekVersion>,

@@ -12,11 +12,11 @@ pub struct BucketSnapshot {
     pub bucket: BucketId,
     /// The bucket's total budget.
     pub max: u128,
-    /// The window.
+    /// The length of the limit's time window, in milliseconds.
     pub window_ms: u64,
     /// The request's charge.
     pub amount: u128,
-    /// The charges of other requests.
+    /// The part of the budget that other requests have used.
     pub used: u128,
     /// If the budget was insufficient, the time when it would suffice, assuming no further charges.
     pub available_at: Option<UnixMillis>,

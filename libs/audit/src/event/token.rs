@@ -10,7 +10,7 @@ use tally_domain::{Digest, KeyName};
 pub struct DomainChanged {
     /// The request; `None` for background work that an earlier request has caused.
     pub cause: Option<CausingRequest>,
-    /// The domain.
+    /// The token domain.
     pub domain: KeyName,
     /// The change, in words.
     pub description: String,
@@ -23,7 +23,7 @@ pub struct TokensUsed {
     pub cause: CausingRequest,
     /// The intent's action.
     pub action: Action,
-    /// The domain.
+    /// The token domain.
     pub domain: KeyName,
     /// The purpose that the client has stated.
     pub purpose: String,

@@ -1,5 +1,7 @@
 //! The policy bundles that a log spans. This crate does not parse policy. The caller verifies each signed bundle in the
 //! log ([`envelopes`]) against its predecessor, and passes the contents here.
+//!
+//! A `Walk` holds the results of verifying one log by itself.
 
 use super::finding::{BundleProblem, Finding, Problem};
 use super::walk::Walk;

@@ -1,4 +1,7 @@
 //! Checks facts that must be unique, across all entries of all logs that are verified together.
+//!
+//! A `Fact` here is something that a verified log entry proves, such as a vote or a signature. It is unrelated to the
+//! facts that policy rules read. To "release" is to send a partial signature.
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
@@ -36,7 +39,7 @@ pub(super) enum Fact {
     Certificate { body: Rc<VoteBody> },
     /// A partial signature went out.
     Release { by: Machine, body: Rc<VoteBody>, partial: Digest },
-    /// A promise never to release.
+    /// A node promised never to send its partial signature for an attempt.
     Abandonment { by: Machine, request: Request, attempt: Attempt },
     /// Signatures that verify.
     Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, method: SigningMethod },
@@ -63,7 +66,7 @@ pub(super) enum SigningMethod {
         /// Whether the node of the log had voted for the request.
         voted: bool,
     },
-    /// The HSM of the node of the log.
+    /// By the HSM of the node that wrote the log.
     Hsm,
 }
 
@@ -73,7 +76,7 @@ pub(super) struct Completion {
     pub(super) signatures: Vec<LoggedSignature>,
 }
 
-/// Where something was seen.
+/// The log and entry in which a fact was found.
 #[derive(Clone)]
 pub(super) struct EntryPosition {
     node: NodeName,
@@ -211,7 +214,8 @@ impl Ledger {
         (self.findings, self.warnings)
     }
 
-    /// Checks invariant I4 over all certified reservations, and identifies nodes that voted for overlapping ones.
+    /// Checks that no two claimants have certified reservations that overlap (invariant I4), and identifies nodes that
+    /// voted for overlapping ones.
     fn check_overlaps(&mut self) {
         for Overlap { position, bucket, request, other } in std::mem::take(&mut self.certified).overlaps() {
             self.add_finding(

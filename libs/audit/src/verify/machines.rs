@@ -1,5 +1,7 @@
 //! Tracks the machines that a cluster has had. A replaced node keeps its name, so logs and votes are attributed to a
 //! name and an identity key together. A new machine is not accountable for anything that the old one signed.
+//!
+//! A `Walk` holds the results of verifying one log by itself.
 
 use super::TrustedInputs;
 use super::finding::{BundleProblem, Finding, Problem};

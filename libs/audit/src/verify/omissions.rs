@@ -1,5 +1,9 @@
 //! Finds events that a log leaves out. A node signs its own checkpoints, so it can sign one over a shortened log too.
-//! Its work with other nodes is in their logs, and must be in its own (S-5.1).
+//! However, its peers' logs record the votes and signatures that it took part in, and its own log must record them too
+//! (S-5.1).
+//!
+//! A `Walk` holds the results of verifying one log by itself. Its facts are the votes, signatures and releases (sent
+//! partial signatures) that the log proves.
 
 use super::FINDINGS_MAX;
 use super::finding::{EntryRef, Finding, Problem};
@@ -54,7 +58,7 @@ enum Omitted {
 /// The attempts of a request by number, each with its signers.
 type Attempts = BTreeMap<Attempt, Vec<Machine>>;
 
-/// All logs by their machines, and the outcome.
+/// The log of each machine, and the findings and warnings collected so far.
 struct OmissionCheck<'a> {
     own: BTreeMap<&'a Machine, OwnLog<'a>>,
     /// The latest end time of any log.
@@ -109,7 +113,7 @@ fn facts<'a>(walks: &'a [Walk<'a>]) -> impl Iterator<Item = (&'a Walk<'a>, Evide
     })
 }
 
-/// Keeps the earliest place of each.
+/// Stores `evidence` under `key`, unless earlier evidence is already stored.
 fn record_earliest<'a, K: Ord>(first: &mut BTreeMap<K, Evidence<'a>>, key: K, evidence: Evidence<'a>) {
     let earliest = first.entry(key).or_insert_with(|| evidence.clone());
     if evidence < *earliest {

@@ -1,5 +1,7 @@
 //! Finds signed messages, such as freezes, that appear in a peer's log but not in their signer's own. A node must log
 //! such a message before sending it.
+//!
+//! A `Walk` holds the results of verifying one log by itself.
 
 use super::FINDINGS_MAX;
 use super::finding::{EntryRef, Finding, FreezeProblem};

@@ -1,5 +1,8 @@
 //! Finds overlapping reservations in limit buckets. Within the time horizon of a limit, each unit may be reserved by
 //! only one claimant. This must hold across all certificates, and across the votes of any one node.
+//!
+//! A bucket's budget is modelled as the range of units `[0, max)`, and a reservation takes subranges of it. The horizon
+//! is the limit's window plus a margin for clock skew and for the lifetime of a quorum certificate.
 
 use super::ledger::{EntryPosition, Request};
 use std::collections::BTreeMap;

@@ -21,7 +21,7 @@ pub(super) enum KeyKind {
     Hsm,
 }
 
-/// Whether `public_key` at `path` is the key in an HSM that has the name.
+/// Whether `public_key` at `path` is the HSM key that `record` describes. HSM keys have no child keys.
 pub(super) fn is_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &[u8]) -> bool {
     path.is_root() && record.public_key().is_some_and(|key| key.to_spki() == public_key)
 }
@@ -97,7 +97,7 @@ fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
     }
 }
 
-/// The same for a key in an HSM.
+/// Returns the digest of `to_sign` that votes contain when an HSM key signs.
 fn digest_for_hsm_key(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
     match PublicKey::from_spki(public_key).ok()?.scheme() {
         HsmScheme::Ed25519 => Some(Digest::of(to_sign)),

@@ -1,4 +1,7 @@
 //! Verifies one log from first entry to last. Each entry is checked by itself and against the entries before it.
+//!
+//! A "permit" is a logged policy decision that allows a request. A "fact" is something that a verified entry proves,
+//! such as a vote. Facts are collected here and compared across all logs in `ledger.rs`.
 
 mod approvals;
 mod bundles;
@@ -71,7 +74,7 @@ pub(super) struct Walk<'a> {
     /// Request, intent and bundle of every permit.
     permits: BTreeSet<(Request, Digest, Digest)>,
     votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
-    /// This node's own work that a quorum has certified.
+    /// The certified digest of each request that this node performs alone as a home node, under a limit.
     cleared: BTreeMap<Request, Digest>,
     /// The number of signatures of each completed request.
     signatures: BTreeMap<Request, u64>,

@@ -60,7 +60,8 @@ pub enum WarningKind {
     },
     /// The node signed with a key that other nodes had retired, and its log does not have the retirement before.
     #[error(
-        "the node signed request {request} with key {key} after other nodes had retired it; ask whether it was cut off"
+        "the node signed request {request} with key {key} after other nodes had retired it; ask whether it was cut \
+         off from them by a network fault"
     )]
     SignedAfterRetirement {
         /// The key.
@@ -147,8 +148,9 @@ pub enum WarningKind {
     /// A node signed a message about a freeze or a key's retirement or destruction at the very end of these logs, and
     /// its own log ends before that.
     #[error(
-        "{node}'s log ends just before a message that it signed about a freeze or a key's retirement or \
-         destruction; this is harmless if the nodes were running during the export; export again to include it"
+        "{node} signed a message about a freeze or a key's retirement or destruction, but the export of its own log \
+         ends just before the entry that would record it; this is harmless if the nodes were running during the \
+         export; export again to include it"
     )]
     MessageNotYetInOwnLog {
         /// The node.

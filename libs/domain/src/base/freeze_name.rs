@@ -88,7 +88,7 @@ impl fmt::Display for FreezeId {
 pub struct FreezeName {
     /// The node that made it.
     pub by: NodeName,
-    /// The id that the node chose for it.
+    /// The ID that the node chose for the freeze.
     pub id: FreezeId,
 }
 

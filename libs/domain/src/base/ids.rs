@@ -168,7 +168,8 @@ impl Attempt {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u32);
 
-/// How many times a node has started, from 1. A newer start fences older ones (S-3.5).
+/// How many times a node has started, from 1. Once a peer has seen a newer incarnation, it rejects messages from older
+/// ones (S-3.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 

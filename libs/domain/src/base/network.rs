@@ -29,7 +29,7 @@ pub enum Network {
 }
 
 impl Network {
-    /// All of them.
+    /// Every network.
     pub const ALL: [Self; 8] = [
         Self::Bitcoin,
         Self::BitcoinTestnet,
@@ -41,7 +41,7 @@ impl Network {
         Self::SolanaTestnet,
     ];
 
-    /// Their names, for people.
+    /// The names of all networks, for help and error messages.
     pub const NAMES: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
                              solana-devnet or solana-testnet";
 

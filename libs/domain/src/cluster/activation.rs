@@ -41,7 +41,7 @@ pub struct BundleName {
 pub struct BundleVote {
     /// The nodes' cluster.
     pub cluster: ClusterId,
-    /// Digest of the bundle before it.
+    /// The digest of the preceding bundle.
     pub previous: Digest,
     /// The bundle.
     pub bundle: BundleName,

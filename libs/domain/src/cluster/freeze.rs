@@ -41,7 +41,7 @@ pub struct Freeze {
     pub cluster: ClusterId,
     /// The scope of the freeze.
     pub scope: Scope,
-    /// The id that the node chose for it.
+    /// The ID that the node chose for the freeze.
     pub id: FreezeId,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,

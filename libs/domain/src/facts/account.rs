@@ -1,4 +1,7 @@
 //! Identifiers of bank accounts and banks, in the canonical form that policy facts, rules and lists share.
+//!
+//! As in ISO 20022, an "agent" is a bank, and a "member" is a bank's number in a clearing system. An account's "name"
+//! is a textual identifier of the account, not the name of its holder.
 
 mod banks;
 mod clearing;
@@ -68,7 +71,7 @@ impl Account {
         Self(names::canonical(&self.0))
     }
 
-    /// Whether both may name the same account. Each must be under its [canonical name](Self::by_one_name). Equality is
+    /// Whether both may name the same account. Each must be under its [canonical name](Self::canonical). Equality is
     /// not enough: a BIC does not determine a clearing number, and not every account number determines an IBAN.
     pub fn may_match(&self, other: &Self) -> bool {
         names::may_be_same(&self.0, &other.0)

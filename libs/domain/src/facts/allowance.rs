@@ -1,5 +1,8 @@
 //! Facts about allowances (on-chain approvals, permits and operators), and about typed data that grants them or moves
 //! value directly.
+//!
+//! In this file, a "permit" is a signed off-chain allowance such as ERC-2612, not a policy rule. A "domain" is an
+//! EIP-712 domain, and a "Safe" is the multi-owner wallet contract of that name.
 
 use super::{Amount, AssetRef, Movement, OnBehalf, SafeTransaction};
 
@@ -12,7 +15,7 @@ pub struct Allowance {
     pub cap: AllowanceCap,
     /// The account that owns the asset, if the content names one; empty if it is the signing key's own.
     pub owner: String,
-    /// The contract that records the allowance: the asset's own, or one that many assets trust.
+    /// The contract that records the allowance: the asset's own, or a shared one such as Permit2.
     pub registry: String,
     /// The account that may move the asset, to anywhere.
     pub spender: String,
@@ -34,7 +37,7 @@ pub enum AllowanceCap {
 /// An authorization of EIP-3009. Anyone can submit it to the token contract, which then moves value, once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authorization {
-    /// It moves value.
+    /// The authorization transfers ERC-20 tokens.
     Transfer {
         /// The movement.
         movement: Movement,

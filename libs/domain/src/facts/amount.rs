@@ -32,7 +32,7 @@ impl Amount {
         u128::try_from(scaled).ok()
     }
 
-    /// Formats the amount in whole units, with as many decimal places as it needs.
+    /// Formats the amount in the asset's main unit (ETH rather than wei), with as many decimal places as it needs.
     pub fn format(self, decimals: u8) -> String {
         decimal::format_trimmed(self, decimals.into())
     }

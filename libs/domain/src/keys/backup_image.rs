@@ -1,5 +1,8 @@
 //! The protobuf format of a home node's data in backup files. Times are Unix milliseconds, and states use their stored
 //! numbers.
+//!
+//! An "image" is the backed-up copy of a key's database rows. A "copy" is an HSM key in wrapped form, which only the
+//! recovery key can unwrap.
 
 use crate::base::time::UnixMillis;
 use crate::keys::hsm_key::HsmKeyRecord;

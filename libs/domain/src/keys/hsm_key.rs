@@ -36,13 +36,13 @@ pub struct HsmKeySpec {
 /// Description of a key in an HSM. Everything in it is public.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmKeyRecord {
-    /// Cluster that made it.
+    /// The cluster that created the key.
     pub cluster: ClusterId,
     /// Its name.
     pub name: KeyName,
-    /// Tenant whose request made it.
+    /// The tenant whose request created the key.
     pub tenant: Tenant,
-    /// The request that made it.
+    /// The ID of the request that created the key.
     pub request_id: RequestId,
     /// Its one purpose.
     pub purpose: Purpose,
@@ -61,7 +61,7 @@ pub enum Material {
     Kek {
         /// The key's ID in the HSM.
         id: KekId,
-        /// Its check value.
+        /// The key check value, which shows whether two HSMs hold the same key.
         check_value: KeyCheckValue,
     },
     /// A token domain, with purpose [`Purpose::Tokenize`]. Only its home node knows the domain's keys.

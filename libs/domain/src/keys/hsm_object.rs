@@ -1,4 +1,7 @@
 //! The IDs of keys in an HSM, as key records, the audit log and backups refer to them.
+//!
+//! A KEK-W is the KEK of a strict token domain, whose data keys are usable only inside the HSM. A hybrid token domain
+//! instead decrypts its data keys into the node's memory.
 
 use crate::base::digest::TaggedHash;
 use crate::base::ids::{KeyName, RequestId};

@@ -50,14 +50,14 @@ pub struct KekVersion {
     pub check_value: KeyCheckValue,
     /// Its state.
     pub state: KekState,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 
 /// State of a KEK's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KekState {
-    /// Unwraps. The newest enabled version also wraps.
+    /// The version can be used. The newest enabled version is the default for wrapping.
     Enabled,
     /// Neither wraps nor unwraps, until it is enabled again.
     Disabled,
@@ -163,7 +163,7 @@ pub enum KekSpec {
         /// The node.
         home: NodeName,
     },
-    /// Change one that exists.
+    /// Change an existing KEK.
     Change(KekChange),
 }
 

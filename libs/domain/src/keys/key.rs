@@ -1,4 +1,4 @@
-//! Records of threshold keys, signed by all nodes that hold a share. Keys in an HSM: `hsm_key.rs`.
+//! Records of threshold keys, signed by all nodes that hold a share. For HSM keys, see `hsm_key.rs`.
 
 pub mod change;
 pub mod end;
@@ -23,13 +23,13 @@ pub const KEY_TYPE: &str = "application/vnd.tally.key.v1+protobuf";
 /// Description of a threshold key. Everything in it is public.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRecord {
-    /// Cluster that made it.
+    /// The cluster that created the key.
     pub cluster: ClusterId,
     /// Its name.
     pub name: KeyName,
-    /// Tenant whose request made it.
+    /// The tenant whose request created the key.
     pub tenant: Tenant,
-    /// The request that made it.
+    /// The ID of the request that created the key.
     pub request_id: RequestId,
     /// Its scheme.
     pub scheme: Scheme,

@@ -1,4 +1,8 @@
 //! Types shared by the card vault and its policy rules. None of them holds a card number.
+//!
+//! The card vault is the part of a node that stores the card numbers of its token domains. In this file, "token" always
+//! means a card token. A domain's data key encrypts card numbers, and its blind-index key computes the HMAC
+//! fingerprints by which they are looked up.
 
 mod cursor;
 mod facts;
@@ -200,11 +204,11 @@ words!(
 words!(
     /// Whether a repeated card number gets the same card token.
     Reuse {
-        /// No: it gets a new token every time.
+        /// A card number gets a new card token every time.
         Random = 1 "random",
-        /// Yes, whichever subject it belongs to.
+        /// A card number gets the same card token, whichever subject (customer) it belongs to.
         PerDomain = 2 "per-domain",
-        /// Yes, within the same subject.
+        /// A card number gets the same card token only for the same subject (customer).
         PerSubject = 3 "per-subject",
     }
 );

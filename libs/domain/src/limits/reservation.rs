@@ -17,8 +17,8 @@ pub use ledger::{BucketLedger, ReservationConflict, Units, VotedReservation, lar
 use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use crate::limits::limit::{BucketId, Charge};
 
-/// Lifetime of a quorum certificate (V). A signer releases nothing under an older one. It allows for three calls by the
-/// leader, and is short compared with the shortest window.
+/// Lifetime of a quorum certificate (V). A signer sends no partial signature under an older certificate. It allows for
+/// three calls by the leader, and is short compared with the shortest window.
 pub const CERTIFICATE_TTL_MS: u64 = 60_000;
 
 /// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, a session's offline
@@ -38,7 +38,7 @@ pub const BUCKETS_MAX: usize = 32;
 pub const RESERVATIONS_MAX: usize = 3;
 
 /// Returns the horizon: the minimum time between two reservations of the same units. It is W + V + D + 2d, where W is
-/// the window and d is the clock tolerance.
+/// the window and d is the clock tolerance. V is [`CERTIFICATE_TTL_MS`], and D is [`ISSUED_AT_TOLERANCE_MS`].
 ///
 /// A signature under a reservation is released within `[issued_at - D - d, issued_at + V + d]`. No honest voter votes
 /// earlier and no honest signer releases later, each checking its own clock. Reservations issued a horizon apart thus
@@ -130,7 +130,7 @@ impl BucketReservation {
         self.max
     }
 
-    /// The window.
+    /// The length of the limit's time window, in milliseconds.
     pub fn window_ms(&self) -> u64 {
         self.window_ms
     }

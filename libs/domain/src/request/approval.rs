@@ -114,7 +114,8 @@ impl Approval {
         Self::read(&envelope.payload).map(|approval| (approval.tenant, approval.request_id))
     }
 
-    /// Reads an approval whose signature the caller has checked before.
+    /// Decodes an approval without verifying its signature. Rely on the result only if the signature is verified
+    /// separately.
     ///
     /// # Errors
     /// [`BadApproval::NotCanonical`].

@@ -69,7 +69,8 @@ impl Cancellation {
         Self::read(&envelope.payload).map(|cancellation| cancellation.client)
     }
 
-    /// Reads a cancellation whose signature the caller has checked before.
+    /// Decodes a cancellation without verifying its signature. Rely on the result only if the signature is verified
+    /// separately.
     ///
     /// # Errors
     /// [`BadCancellation::NotCanonical`].

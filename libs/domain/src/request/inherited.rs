@@ -20,9 +20,9 @@ pub const OBJECTION_MAX_BYTES: usize = 4 * 1024;
 /// The state of a request at other nodes, as received in state sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InheritedRequest {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// The only intent that may use the request ID. `None` bars all intents, for example when sync sources disagree.
     pub intent: Option<Digest>,

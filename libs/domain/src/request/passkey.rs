@@ -79,7 +79,8 @@ pub enum BadAssertion {
     #[error("the passkey's response is malformed")]
     Form,
     /// It signs a different challenge.
-    #[error("the passkey signed a different challenge")]
+    #[error("the passkey signed a different challenge than the one for this operation: reload the console and sign \
+         again")]
     Challenge,
     /// It comes from a console that the bundle does not list, or twice from one console.
     #[error("the passkey was used at a console that console.toml does not list, or twice at the same console")]
@@ -88,7 +89,8 @@ pub enum BadAssertion {
     #[error("the passkey was used in a cross-origin frame")]
     Frame,
     /// For another relying party.
-    #[error("the passkey is for another `rp_id`")]
+    #[error("the passkey is for another `rp_id` (WebAuthn domain): use a passkey that was enrolled for this \
+         cluster's console")]
     Party,
     /// User presence or user verification (PIN or biometrics) is missing.
     #[error("the device did not verify its user: set up a PIN, face recognition or a fingerprint on it")]
@@ -172,8 +174,8 @@ impl Passkey {
         }
     }
 
-    /// Whether this passkey made the envelope's only signature, at any console. One console is enough for an action
-    /// that only stops something.
+    /// Whether this passkey made the envelope's only signature, at any console. One console is enough for a freeze, a
+    /// veto or a cancellation, which can only block operations.
     pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
         let [only] = envelope.signatures.as_slice() else { return false };
         let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
@@ -225,9 +227,9 @@ impl Assertion {
 /// A key of an approver, console user or admin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApproverKey {
-    /// One that `tally` reads from a file.
+    /// A key whose private half the `tally` CLI reads from a file.
     File(VerifyingKey),
-    /// One that signs at the console.
+    /// A passkey, which signs in the web console.
     Passkey(Passkey),
 }
 

@@ -11,7 +11,7 @@ use tally_formats::{RawDigestBody, RawDigestList};
 pub const SIGNATURES_MAX: usize = 100;
 
 /// Computes the digest that votes cover for an ordered list of signatures, from the path and digest of each. For a
-/// single signature it is that signature's own digest, which matches what nodes of every release compute.
+/// single signature it is that signature's own digest, which matches what nodes of every software version compute.
 pub fn voted_digest(signatures: &[(&DerivationPath, Digest)]) -> Digest {
     if let [(_, only)] = signatures {
         return *only;

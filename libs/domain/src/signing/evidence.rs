@@ -1,5 +1,8 @@
 //! Evidence of equivocation: a pair of votes that no correct voter would cast. Anyone with the roster can verify it.
 //! The voter is faulty or malicious, or was restored from an older copy that lacks the first vote.
+//!
+//! A reservation takes ranges of units out of a limit bucket's budget. It excludes other claimants from those units for
+//! one "horizon": the limit's window plus a safety margin.
 
 use crate::base::ids::{Attempt, NodeName, RequestId};
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};

@@ -37,11 +37,11 @@ pub struct VoteBody {
     pub intent_digest: Digest,
     /// The attempt number. A node has one vote for each (tenant, request, attempt).
     pub attempt: Attempt,
-    /// Nodes of S, in the order of their party index.
+    /// The signer set S: the nodes that sign in this attempt, ordered by party index.
     pub signers: Vec<NodeName>,
     /// The digest to be signed.
     pub digest: Digest,
-    /// Names the one-time material of this session: hash of the presignature's R or of the FROST commitment list, with
+    /// Identifies the session's signing nonces: a hash of the presignature's R or of the FROST commitment list, with
     /// S and the session id. A vote binds it to `digest`, so a second use needs a second certificate (S-3.4).
     pub nonce_binding: Digest,
     /// Session id. It commits to everything else that the session is bound to (S-3.19).
@@ -227,8 +227,8 @@ fn exactly_signers(body: VoteBody, voters: &BTreeSet<NodeName>) -> Result<VoteBo
     }
 }
 
-/// A member's durable promise never to release a partial signature for an attempt. All t are needed, so one promise
-/// ends the attempt.
+/// A member's durable promise never to release a partial signature for an attempt. A signature needs the partial
+/// signatures of all t members, so one promise ends the attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abandonment {
     /// Tenant of the request.

@@ -1,4 +1,7 @@
 //! HSM key backup: wraps a new key to the recovery key, and restores a key from such a copy.
+//!
+//! A backup copy is the key wrapped under a single-use AES "carrier" key, which is in turn encrypted to the recovery
+//! key. The "transfer key" is shared by a node's primary and standby HSMs, and wraps keys that are copied between them.
 
 use super::{HomeKey, HsmError, KeyCheckValue};
 use crate::Pending;

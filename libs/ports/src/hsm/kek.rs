@@ -6,7 +6,7 @@ use tally_domain::secret::SecretBytes;
 /// A KEK that the HSM has just created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GeneratedKek {
-    /// Its check value.
+    /// The key check value, which shows whether two HSMs hold the same key.
     pub check_value: KeyCheckValue,
     /// The KEK wrapped under the transfer key that the node's two HSMs share (AES-KW, RFC 3394), for
     /// [`super::Hsm::replicate_kek`]. `None` on a node with one HSM, which the KEK then never leaves.

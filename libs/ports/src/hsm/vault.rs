@@ -1,6 +1,9 @@
 //! HSM operations for token domains: fingerprinting card numbers and, in strict domains, encrypting them.
 //!
 //! Frequent operations are batched, so that many rows share one call, one queue slot and one key.
+//!
+//! In a strict domain, the data key that encrypts card numbers is usable only inside the HSM. It is stored wrapped
+//! under the domain's KEK, which is called a KEK-W. A "row" is one card number, and to "seal" it is to encrypt it.
 
 use super::{HsmError, IndexKeyId, KekId, VaultKey};
 use crate::Pending;

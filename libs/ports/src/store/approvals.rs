@@ -1,4 +1,6 @@
 //! Writes and rows for requests that are pending approval, and for approvers' verdicts on them.
+//!
+//! An "ended" request is one that expired while it was pending approval, or after an approver had rejected it.
 
 use super::StoreError;
 use tally_domain::approval::Verdict;
@@ -21,9 +23,9 @@ pub enum ApprovalWrite {
     /// Ends a pending request that has been expired for longer than the tolerated clock skew. It is retained among its
     /// tenant's ended requests, up to [`ENDED_MAX`].
     End {
-        /// Tenant.
+        /// The tenant of the request.
         tenant: Tenant,
-        /// Request.
+        /// The request ID.
         request: RequestId,
         /// The time of this write. The store treats a request as ended if its last write follows its expiry by that
         /// margin.
@@ -35,9 +37,9 @@ pub enum ApprovalWrite {
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Rejected`] or
     /// [`super::Conflict::Cancelled`] if the request was rejected or cancelled.
     NotRejected {
-        /// Tenant.
+        /// The tenant of the request.
         tenant: Tenant,
-        /// Request.
+        /// The request ID.
         request: RequestId,
     },
 }
@@ -45,9 +47,9 @@ pub enum ApprovalWrite {
 /// A request that is pending approval, or that an approver has rejected and that has not expired yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingApprovalRow {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// Encoded envelope of the client's intent.
     pub intent: Vec<u8>,
@@ -60,16 +62,16 @@ pub struct PendingApprovalRow {
     pub summary: Digest,
     /// When the intent expires.
     pub expires_at: UnixMillis,
-    /// When this node stored it.
+    /// The time at which this node stored the row.
     pub at: UnixMillis,
 }
 
 /// An approver's verdict on a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalRow {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// The approver.
     pub approver: ApproverName,
@@ -77,20 +79,20 @@ pub struct ApprovalRow {
     pub verdict: Verdict,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
-    /// When this node stored it.
+    /// The time at which this node stored the row.
     pub at: UnixMillis,
 }
 
 /// A client's cancellation of a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CancellationRow {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
-    /// When this node stored it.
+    /// The time at which this node stored the row.
     pub at: UnixMillis,
 }
 

@@ -24,7 +24,7 @@ pub enum BundleWrite {
     Propose {
         /// The bundle.
         bundle: BundleName,
-        /// Digest of the bundle before it.
+        /// The digest of the preceding bundle.
         previous: Digest,
         /// Encoded signed bundle.
         envelope: Vec<u8>,
@@ -40,7 +40,7 @@ pub enum BundleWrite {
     /// Fails with [`super::Conflict::OtherBundle`] if `previous` is not active, [`super::Conflict::Voted`] if the node
     /// voted for another successor, or [`super::Conflict::BundleVetoed`] if the bundle was vetoed.
     Vote {
-        /// Digest of the bundle before it.
+        /// The digest of the preceding bundle.
         previous: Digest,
         /// The bundle.
         bundle: BundleName,
@@ -57,7 +57,7 @@ pub enum BundleWrite {
         by: NodeName,
         /// The encoded signed veto.
         message: Vec<u8>,
-        /// When this node stored it.
+        /// The time at which this node stored the row.
         at: UnixMillis,
     },
     /// Activates a bundle that a quorum has voted for. Fails with [`super::Conflict::OtherBundle`] if `previous` is not
@@ -65,13 +65,13 @@ pub enum BundleWrite {
     Activate {
         /// The bundle.
         bundle: BundleName,
-        /// Digest of the bundle before it.
+        /// The digest of the preceding bundle.
         previous: Digest,
         /// Encoded signed bundle.
         envelope: Vec<u8>,
         /// The encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When this node stored it.
+        /// The time at which this node stored the row.
         at: UnixMillis,
     },
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::OtherBundle`] unless this

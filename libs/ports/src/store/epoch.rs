@@ -11,7 +11,7 @@ pub enum EpochWrite {
     Prepare {
         /// The epoch that must be active. Otherwise the write fails with [`super::Conflict::StaleEpoch`].
         from: Epoch,
-        /// The request that asks for it.
+        /// The ID of the request for this change.
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,
@@ -21,7 +21,7 @@ pub enum EpochWrite {
     /// Stores this node's single vote for the epoch. Fails with [`super::Conflict::EpochTaken`] after a vote for a
     /// different record of this epoch, or for a later epoch.
     Vote {
-        /// As in `Prepare`.
+        /// The epoch that must be active.
         from: Epoch,
         /// Whether this node is a new holder, and so must have prepared this very record.
         is_holder: bool,
@@ -61,7 +61,7 @@ pub struct EpochRow {
 pub enum EpochState {
     /// The share is on disk, but this node has not voted for the epoch.
     Prepared {
-        /// The request that asks for it.
+        /// The ID of the request for this change.
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,

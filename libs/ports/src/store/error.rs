@@ -46,7 +46,7 @@ pub enum Conflict {
     #[error("the key's retirement or destruction has no quorum certificate on this node")]
     NotRetired,
     /// The key's active shares are of another epoch.
-    #[error("the key is in another epoch")]
+    #[error("the key is in another epoch than this write expects; check `tally key show`")]
     StaleEpoch,
     /// This node has voted for another record of that epoch or for a later one, or its new share is of another record.
     #[error("the epoch belongs to another change of the shares")]
@@ -55,7 +55,7 @@ pub enum Conflict {
     #[error("the KEK version is not the next in sequence, or reuses another version's key")]
     KekVersion,
     /// The KEK's version is in another state.
-    #[error("the KEK's version is in another state")]
+    #[error("the KEK's version is in another state than this write expects; check `tally wrap show`")]
     KekState,
     /// A freeze in force covers the key.
     #[error("freeze {0} blocks {1}")]
@@ -70,7 +70,7 @@ pub enum Conflict {
     #[error("this machine has not finished state sync")]
     Syncing,
     /// Another bundle is the active one.
-    #[error("another bundle is the active one")]
+    #[error("another bundle is the active one, so a write made under this policy bundle no longer applies")]
     OtherBundle,
     /// Another bundle has that number.
     #[error("another bundle has that version")]
@@ -79,7 +79,8 @@ pub enum Conflict {
     #[error("the bundle has been vetoed")]
     BundleVetoed,
     /// A monotonic counter would decrease.
-    #[error("a counter would decrease")]
+    #[error("a counter would decrease or is out of sequence (a start number, log position, bundle version or state \
+         sync page)")]
     Backwards,
     /// The reservation conflicts with another one, or with this node's record of the limit bucket.
     #[error("the reservation in limit bucket {} failed: {cause}", .bucket.0)]

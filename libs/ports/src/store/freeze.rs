@@ -18,7 +18,7 @@ pub enum FreezeWrite {
         scope: Scope,
         /// The encoded signed message of the node that imposed it.
         message: Vec<u8>,
-        /// When this node stored it.
+        /// The time at which this node stored the row.
         at: UnixMillis,
     },
     /// Records that a majority has lifted freezes. Any of them that this node receives later will not take effect.
@@ -30,7 +30,7 @@ pub enum FreezeWrite {
         lifts: BTreeSet<FreezeName>,
         /// The encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When this node stored it.
+        /// The time at which this node stored the row.
         at: UnixMillis,
     },
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Frozen`] if an active freeze

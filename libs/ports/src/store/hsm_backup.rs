@@ -2,6 +2,9 @@
 //!
 //! Each row of a token domain belongs to one backup page. A changed row moves to the last page, leaving a stale copy in
 //! its former page's file. The copy on the higher page therefore takes precedence.
+//!
+//! A "manifest" is a machine's signed list of its backup files, and its "generation" is its sequence number. An "image"
+//! is the backed-up copy of database rows.
 
 pub use tally_domain::backup_image::*;
 
@@ -36,7 +39,7 @@ pub enum BackupWrite {
         /// The key's own file.
         key: Option<SavedFile>,
     },
-    /// The key's own file and those of these pages must be written again.
+    /// Marks the key's backup file, and the files of the listed pages, as needing to be written again.
     Lost {
         /// The key.
         name: KeyName,
@@ -53,7 +56,7 @@ pub enum BackupWrite {
         name: KeyName,
         /// Digest of the file that it comes from.
         file: Digest,
-        /// As in [`RestoreRow`].
+        /// The time of the newest manifest of a former machine that the restore has read.
         newest_manifest_at: UnixMillis,
         /// The contents of that file.
         image: Box<KeyImage>,
@@ -88,7 +91,7 @@ pub struct TrackedKey {
     pub name: KeyName,
     /// Digest of its last file.
     pub file: Option<Digest>,
-    /// Whether it has changed since.
+    /// Whether the key has changed since that file was written.
     pub changed: bool,
     /// Whether [`BackupWrite::Maintain`] has work to do.
     pub needs_maintenance: bool,

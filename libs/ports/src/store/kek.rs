@@ -1,4 +1,6 @@
 //! Writes and rows of KEK versions. Only a KEK's home node stores them.
+//!
+//! The "transfer key" is shared by a node's primary and standby HSMs, and wraps keys that are copied between them.
 
 use tally_domain::ids::KeyName;
 use tally_domain::kek::{KekNumber, KekState, KekVersion};

@@ -1,4 +1,7 @@
 //! The audit log as the event outbox: each sink's delivery position, and the reads needed to build events.
+//!
+//! A sink is a configured destination for events. One log entry can produce several events, which are distinguished by
+//! their "slot" number.
 
 use super::StoreError;
 use tally_domain::digest::Digest;

@@ -1,4 +1,7 @@
 //! The rows that the store returns, as one node knows them.
+//!
+//! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
+//! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
 
 use tally_domain::digest::Digest;
 use tally_domain::ids::{Attempt, ClientId, Epoch, KeyName, NodeName, RequestId, Tenant};
@@ -28,9 +31,9 @@ pub struct AttemptId {
 /// The request and intent that an id is reserved for; see [`super::Write::ReserveId`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReserveId {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// Digest of the intent.
     pub intent_digest: Digest,
@@ -51,7 +54,7 @@ pub struct RequestRow {
     pub reserved_id: ReserveId,
     /// Its state.
     pub state: RequestState,
-    /// Last change.
+    /// The time of the last change.
     pub updated_at: UnixMillis,
     /// Its position in the order in which this node first saw its requests.
     pub position: u64,
@@ -108,9 +111,9 @@ pub enum AttemptState {
 /// A key as one node holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRow {
-    /// Encoded record.
+    /// The encoded key record.
     pub record: Vec<u8>,
-    /// Request that made it.
+    /// The ID of the request that created the key.
     pub request: RequestId,
     /// The encrypted share. Empty if this node has none, or has erased it.
     pub sealed_share: Vec<u8>,
@@ -118,7 +121,7 @@ pub struct KeyRow {
     pub state: KeyState,
     /// The encoded certificate, once the key is active. Every participant of the key has signed it.
     pub certificate: Option<Vec<u8>>,
-    /// Last change.
+    /// The time of the last change.
     pub updated_at: UnixMillis,
 }
 
@@ -138,9 +141,9 @@ impl KeyRow {
 /// An HSM key as one node knows it, its own or another's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmKeyRow {
-    /// Encoded record.
+    /// The encoded key record.
     pub record: Vec<u8>,
-    /// Encoded envelope of the client's intent to make it.
+    /// The client's signed intent to create the key, as an encoded envelope.
     pub intent: Vec<u8>,
     /// The encoded quorum certificate, once the key is active.
     pub certificate: Option<Vec<u8>>,
@@ -149,9 +152,9 @@ pub struct HsmKeyRow {
 /// A ban as one node recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BanRow {
-    /// Key.
+    /// The name of the threshold key.
     pub key: KeyName,
-    /// Epoch.
+    /// The epoch of the key's shares.
     pub epoch: Epoch,
     /// The peer.
     pub peer: NodeName,
@@ -164,9 +167,9 @@ pub struct BanRow {
 pub struct PendingCheck {
     /// Session id.
     pub session: Digest,
-    /// Key.
+    /// The name of the threshold key.
     pub key: KeyName,
-    /// Epoch.
+    /// The epoch of the key's shares.
     pub epoch: Epoch,
     /// The peers whose messages were being checked.
     pub peers: Vec<NodeName>,
@@ -180,7 +183,7 @@ pub const INTERRUPTIONS_MAX: u32 = 16;
 /// Checks of one peer's messages that were interrupted by a crash of the node or of the check itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterruptedCheck {
-    /// Key.
+    /// The name of the threshold key.
     pub key: KeyName,
     /// The peer whose messages were checked.
     pub peer: NodeName,

@@ -101,7 +101,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::PeerIncarnation { node, incarnation } => counters::peer_start(tables, node, *incarnation),
         Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
         Write::Checkpoint { size, .. } => counters::checkpoint(tables, *size),
-        // The engine calls `id` and `vault` row by row.
+        // The engine validates these row by row, with `check_reservation` and the `vault` module.
         Write::ReserveBudget { .. } | Write::Vault(_) => store(),
         Write::NameBucket(_)
         | Write::IndexContent(_)
@@ -117,7 +117,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
 }
 
 /// Validates a [`Write::ReserveBudget`] for one limit bucket, and returns the record to store. `ledger` may be a
-/// [partial view](LineMemory::part).
+/// [partial view](BucketLedger::partial).
 ///
 /// # Errors
 /// [`Conflict::Reservation`].

@@ -1,5 +1,7 @@
 //! Writes and rows of state sync, in which a new machine copies the used request IDs (with their attempts, rejections
 //! and cancellations), limit reservations and key names from its peers.
+//!
+//! Each sync source sends its data in batches, which are called pages.
 
 use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedBucket};
@@ -34,7 +36,7 @@ pub enum StateSyncWrite {
     /// that sync sources reported. Fails with [`super::Conflict::KeyExists`] if the name has a different record at this
     /// node.
     AdoptHsmKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
         /// The key.
         row: HsmKeyRow,
@@ -102,9 +104,9 @@ pub struct SyncedKeyName {
 /// A request of this node, without its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestIdRow {
-    /// Tenant.
+    /// The tenant of the request.
     pub tenant: Tenant,
-    /// Request.
+    /// The request ID.
     pub request: RequestId,
     /// Digest of its intent.
     pub intent: Digest,

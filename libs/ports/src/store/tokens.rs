@@ -2,6 +2,10 @@
 //!
 //! The store never sees a plaintext card number. Card numbers arrive encrypted, and fingerprints are computed with a
 //! key in the HSM.
+//!
+//! In this file, "domain" means a token domain, "token" a card token, and "sealed" encrypted. A domain's data key
+//! encrypts card numbers, its KEK wraps the data key, and its blind-index key computes the HMAC fingerprints by which
+//! card numbers are looked up.
 
 mod keks;
 mod rows;
@@ -29,7 +33,7 @@ pub enum VaultWrite {
     PutDomain(NewDomain),
     /// Suspends or resumes a domain.
     SetDomainState {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// [`DomainState::Active`] or [`DomainState::Suspended`].
         state: DomainState,
@@ -39,42 +43,42 @@ pub enum VaultWrite {
     /// Deletes a domain. The store immediately overwrites the wrapped data keys and marks the domain's keys in the HSM
     /// for destruction. The name stays reserved. [`VaultWrite::PurgeDomain`] removes the rows.
     DeleteDomain {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Time of the write.
         at: UnixMillis,
     },
     /// Removes rows of a deleted domain. Fails with [`VaultConflict::NotDeleted`] for any other domain.
     PurgeDomain {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Maximum number of card tokens to remove.
         tokens_max: u32,
     },
     /// Inserts card tokens atomically. If any conflict, [`VaultConflict::Tokens`] lists them by position.
     PutTokens {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The tokens, in order.
         tokens: Vec<NewToken>,
         /// Time of the write.
         at: UnixMillis,
     },
-    /// A reveal; counts one use if uses are counted. The token must be active, not expired, and have a use left:
-    /// otherwise [`VaultConflict::Token`].
+    /// Records that a card number is revealed, and decrements its card token's remaining uses if they are limited. The
+    /// token must be active, not expired, and have a use left: otherwise [`VaultConflict::Token`].
     Use {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
-        /// The token.
+        /// The card token.
         token: CardToken,
         /// Time of the write.
         at: UnixMillis,
     },
     /// Suspends or resumes a token. If it is shredded: [`VaultConflict::Token`].
     Suspend {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
-        /// The token.
+        /// The card token.
         token: CardToken,
         /// `true` to suspend the token, `false` to resume it.
         suspended: bool,
@@ -82,9 +86,9 @@ pub enum VaultWrite {
     /// Destroys card numbers by overwriting ciphertext, metadata and fingerprints. The card tokens stay reserved, and a
     /// shredded one stays shredded. Fails with [`VaultConflict::Token`] for an unknown card token.
     Shred {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
-        /// The tokens.
+        /// The card tokens.
         tokens: Vec<CardToken>,
     },
     /// Records that the HSM has destroyed a key that was marked for destruction. Has no effect on any other key.
@@ -108,7 +112,7 @@ pub struct NewDomain {
     pub home: NodeName,
     /// Whether a repeated card number gets the same card token.
     pub reuse: Reuse,
-    /// First KEK and, under it, first data key; none in a domain whose card numbers cannot be revealed.
+    /// The first KEK, and the first data key wrapped by it. `None` in a domain whose card numbers cannot be revealed.
     pub data_key: Option<(DomainKek, WrappedKey)>,
     /// The HSM object ID (`CKA_ID`) of the first blind-index key.
     pub index_key: [u8; 16],
@@ -132,7 +136,7 @@ pub struct WrappedKey {
 pub enum KeyWrite {
     /// A new KEK, current from now on.
     AddKek {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The key.
         kek: DomainKek,
@@ -142,7 +146,7 @@ pub enum KeyWrite {
     /// Marks a previous KEK for destruction in the HSM. Fails with [`VaultConflict::Needed`] if it still wraps a data
     /// key, and with [`VaultConflict::Key`] if it is the current KEK.
     RetireKek {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Number of the version.
         number: KekNumber,
@@ -152,7 +156,7 @@ pub enum KeyWrite {
     /// Adds a data key, makes it current, and starts the rotation that re-encrypts existing rows. Fails with
     /// [`VaultConflict::Rotating`] if a data key rotation is in progress.
     AddDataKey {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The key.
         key: WrappedKey,
@@ -164,7 +168,7 @@ pub enum KeyWrite {
     /// Replaces a data key's wrapping by one under another KEK or version. If the stored wrapping is not `from`:
     /// [`VaultConflict::Key`].
     Rewrap {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Number of the version.
         number: DataKeyNumber,
@@ -176,7 +180,7 @@ pub enum KeyWrite {
     /// Stores rows re-encrypted under the current data key. Skips rows that were removed or no longer have the old key
     /// and IV.
     Reseal {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The rows.
         rows: Vec<ResealedCard>,
@@ -184,7 +188,7 @@ pub enum KeyWrite {
     /// Overwrites a previous data key. Fails with [`VaultConflict::Needed`] if a card token still uses it, and with
     /// [`VaultConflict::Key`] if it is the current key.
     RetireDataKey {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Number of the version.
         number: DataKeyNumber,
@@ -194,7 +198,7 @@ pub enum KeyWrite {
     /// Adds a blind-index key and starts the rotation that backfills its fingerprints. Fails with
     /// [`VaultConflict::Rotating`] if an index key rotation is in progress.
     AddIndexKey {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Its HSM object ID (`CKA_ID`).
         object: [u8; 16],
@@ -206,7 +210,7 @@ pub enum KeyWrite {
     /// Stores fingerprints of existing card tokens under the index key being backfilled. Skips tokens that were
     /// removed.
     PutFingerprints {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Token and fingerprint.
         rows: Vec<(CardToken, Fingerprint)>,
@@ -214,7 +218,7 @@ pub enum KeyWrite {
     /// Makes the backfilled index key current and marks the old one as previous. Fails with [`VaultConflict::Cursor`]
     /// if the rotation has not finished, and with [`VaultConflict::Needed`] if a card token lacks a fingerprint.
     SwitchIndexKey {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Time of the write.
         at: UnixMillis,
@@ -222,7 +226,7 @@ pub enum KeyWrite {
     /// Removes fingerprints under a previous index key. When none is left, the store marks that key for destruction in
     /// the HSM.
     RetireIndexKey {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// Number of the version.
         number: IndexKeyNumber,
@@ -236,7 +240,7 @@ pub enum KeyWrite {
 /// A row re-encrypted under the current data key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResealedCard {
-    /// The token.
+    /// The card token.
     pub token: CardToken,
     /// The data key that the row was under.
     pub from: DataKeyNumber,
@@ -268,7 +272,7 @@ pub struct NewToken {
     pub fingerprints: Vec<(IndexKeyNumber, Fingerprint)>,
     /// The non-secret attributes of its card number.
     pub facts: CardFacts,
-    /// The subject whose card it is.
+    /// The subject: the tenant's ID for the customer who owns the card.
     pub subject: Option<Subject>,
     /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
@@ -284,9 +288,9 @@ pub struct NewToken {
 pub struct CardFacts {
     /// Brand.
     pub brand: Brand,
-    /// First digits.
+    /// The first digits of the card number (the BIN).
     pub bin: Bin,
-    /// Last digits.
+    /// The last four digits of the card number.
     pub last4: Last4,
     /// How many digits there are.
     pub digits: u8,
@@ -317,7 +321,8 @@ pub enum VaultConflict {
     #[error(transparent)]
     Token(TokenConflict),
     /// There is no such key version, or it is in another state.
-    #[error("there is no such key version in that state")]
+    #[error("the token domain has no such key version, or the version's state does not allow this change; check \
+         `tally domain show`")]
     Key,
     /// Tokens or data keys still depend on the key version.
     #[error("{tokens} card tokens or data keys still depend on the key version")]
@@ -326,7 +331,7 @@ pub enum VaultConflict {
         tokens: u64,
     },
     /// A rotation of this key is under way.
-    #[error("a rotation is under way")]
+    #[error("this key of the token domain is already being rotated; retry when the rotation has finished")]
     Rotating,
     /// The cursor would go back, or its state does not allow the change.
     #[error("the rotation's position or state does not allow this change")]
@@ -346,24 +351,25 @@ pub enum TokenConflict {
     #[error("the card token is taken")]
     Taken,
     /// Too many card tokens share the same preserved digits.
-    #[error("too many card tokens share the preserved digits")]
+    #[error("too many card tokens share the preserved digits; use a token domain whose format has more possible card \
+         tokens")]
     BucketFull,
     /// The token was made for a data key or index keys that the domain no longer has.
-    #[error("the domain's keys have changed")]
+    #[error("the token domain's keys have changed since the card token was prepared; retry")]
     Keys,
     /// The data key has reached [`DATA_KEY_SEALS_MAX`].
-    #[error("the data key has reached its encryption limit")]
+    #[error("the data key has reached its encryption limit; rotate the token domain's data key")]
     Spent,
     /// There is no such token.
     #[error("there is no such card token")]
     Unknown,
-    /// It is suspended.
+    /// The card token is suspended.
     #[error("the card token is suspended")]
     Suspended,
-    /// It has no uses left.
+    /// The card token has no reveals left.
     #[error("the card token is used up")]
     UsedUp,
-    /// It has expired.
+    /// The card token has expired.
     #[error("the card token has expired")]
     Expired,
     /// Its card number was destroyed.

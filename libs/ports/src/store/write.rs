@@ -1,4 +1,7 @@
 //! Write batches, and the individual writes with their preconditions.
+//!
+//! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
+//! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
 
 use super::{
     ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, KekWrite, NamedBucket, ReserveId, RetirementWrite,
@@ -33,24 +36,24 @@ pub enum Write {
     /// approver or cancelled by its client.
     ///
     /// A different digest fails with [`Conflict::RequestDigest`], with one exception. The new intent takes over the ID
-    /// if the request [yields](RequestRow::yields_to) and this node has no vote, limit reservation or approver's
-    /// verdict for it.
+    /// if the request [was refused for an overlong validity period](RequestRow::is_reusable_by) and this node has no
+    /// vote, limit reservation or approver's verdict for it.
     ReserveId(ReserveId),
     /// Frees a request ID that this node reserved for one intent while other nodes reserved it for another. Does
     /// nothing once this node has voted for the request (in an attempt or otherwise), or has a result or an approver's
     /// verdict for it.
     FreeId {
-        /// Tenant.
+        /// The tenant of the request.
         tenant: Tenant,
-        /// Request.
+        /// The request ID.
         request: RequestId,
     },
     /// Records why a request was refused, unless it is completed, rejected or cancelled. The request ID must be
     /// reserved.
     Refuse {
-        /// Tenant.
+        /// The tenant of the request.
         tenant: Tenant,
-        /// Request.
+        /// The request ID.
         request: RequestId,
         /// Error code.
         reason: String,
@@ -109,9 +112,9 @@ pub enum Write {
     /// Stores the only result of a request. Writing the same bytes again changes nothing, and different bytes fail with
     /// [`Conflict::Completed`].
     Complete {
-        /// Tenant.
+        /// The tenant of the request.
         tenant: Tenant,
-        /// Request.
+        /// The request ID.
         request: RequestId,
         /// Encoded result, returned byte for byte ever after.
         result: Vec<u8>,
@@ -121,11 +124,11 @@ pub enum Write {
     /// Stores this node's encrypted share of a new key. Fails with [`Conflict::KeyExists`] unless the name is free, or
     /// pending for the same request.
     PutPendingKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
-        /// Request that makes it.
+        /// The ID of the request that creates the key.
         request: RequestId,
-        /// Encoded record.
+        /// The encoded key record.
         record: Vec<u8>,
         /// Encrypted share.
         sealed_share: Vec<u8>,
@@ -134,9 +137,9 @@ pub enum Write {
     },
     /// All n nodes have signed the record. The key must be pending or active with this very record.
     ActivateKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
-        /// Encoded record.
+        /// The encoded key record.
         record: Vec<u8>,
         /// Encoded certificate, signed by every participant of the key.
         certificate: Vec<u8>,
@@ -147,11 +150,11 @@ pub enum Write {
     /// Otherwise the write fails with [`Conflict::KeyExists`], or with [`Conflict::StaleEpoch`] for another epoch of
     /// the same key. An empty share never overwrites a stored one.
     PutKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
-        /// Request that made it.
+        /// The ID of the request that created the key.
         request: RequestId,
-        /// Encoded record.
+        /// The encoded key record.
         record: Vec<u8>,
         /// Encoded certificate, signed by every participant of the key.
         certificate: Vec<u8>,
@@ -165,11 +168,11 @@ pub enum Write {
     /// Gives a name to a key of this or another node's HSM. The name must be free, or have this very record: otherwise
     /// [`Conflict::KeyExists`]. Writing it again changes nothing.
     PutHsmKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
-        /// Encoded record.
+        /// The encoded key record.
         record: Vec<u8>,
-        /// Encoded envelope of the client's intent to make it.
+        /// The client's signed intent to create the key, as an encoded envelope.
         intent: Vec<u8>,
         /// Time of the write.
         at: UnixMillis,
@@ -177,9 +180,9 @@ pub enum Write {
     /// A majority of nodes has signed an HSM key's record. The name must have this very record: otherwise
     /// [`Conflict::NoKey`].
     ActivateHsmKey {
-        /// Name.
+        /// The name of the key.
         name: KeyName,
-        /// Encoded record.
+        /// The encoded key record.
         record: Vec<u8>,
         /// Encoded quorum certificate.
         certificate: Vec<u8>,
@@ -202,7 +205,7 @@ pub enum Write {
     Bundle(BundleWrite),
     /// Bans a peer for a key, until [`Write::LiftBan`].
     Ban {
-        /// Key.
+        /// The name of the threshold key.
         key: KeyName,
         /// Epoch of its shares.
         epoch: Epoch,
@@ -212,13 +215,13 @@ pub enum Write {
         check: String,
     },
     /// This node is about to check a peer's messages in a session (S-3.16). If this record is still there at the next
-    /// start, the check has crashed the node.
+    /// start, the node went down during the check.
     CheckPending {
         /// Names the record. This node chooses it, so that no peer can make another session remove the record.
         session: Digest,
-        /// Key.
+        /// The name of the threshold key.
         key: KeyName,
-        /// Epoch.
+        /// The epoch of the key's shares.
         epoch: Epoch,
         /// The peers whose messages are checked.
         peers: Vec<NodeName>,
@@ -226,7 +229,7 @@ pub enum Write {
     /// A check of a peer's messages was interrupted for an unknown reason. The store counts it once per node start, and
     /// does not ban the peer.
     CheckInterrupted {
-        /// Key.
+        /// The name of the threshold key.
         key: KeyName,
         /// The peer whose messages were checked.
         peer: NodeName,
@@ -235,7 +238,7 @@ pub enum Write {
     },
     /// Lifts a ban, whatever its epoch.
     LiftBan {
-        /// Key.
+        /// The name of the threshold key.
         key: KeyName,
         /// The peer.
         peer: NodeName,
@@ -249,7 +252,7 @@ pub enum Write {
     Incarnation(Incarnation),
     /// The highest start number that a peer has reported. It never decreases.
     PeerIncarnation {
-        /// Peer.
+        /// The name of the peer.
         node: NodeName,
         /// The peer's start number.
         incarnation: Incarnation,
@@ -257,7 +260,7 @@ pub enum Write {
     /// The longest audit log that a peer has reported with a signed checkpoint. The size never decreases, and the root
     /// for a given size never changes.
     PeerHead {
-        /// Peer.
+        /// The name of the peer.
         node: NodeName,
         /// Number of log entries.
         size: u64,
@@ -266,9 +269,10 @@ pub enum Write {
     },
     /// The progress of an event sink. Replaces the previous row.
     Sink(super::SinkRow),
-    /// Everything else that this node remembers of a peer. Replaces the former value.
+    /// Stores this node's encoded state about a peer, apart from its incarnation and log position. Replaces the former
+    /// value.
     PeerState {
-        /// Peer.
+        /// The name of the peer.
         node: NodeName,
         /// The encoded state.
         state: Vec<u8>,
@@ -276,12 +280,12 @@ pub enum Write {
     /// Fences a peer that reports an older state than before: it was restored from an older copy and has lost votes. It
     /// stays fenced until an operator of this node accepts it.
     FencePeer {
-        /// Peer.
+        /// The name of the peer.
         node: NodeName,
     },
     /// An operator of this node accepts a peer's current state. The store discards what the peer reported earlier.
     AcceptPeer {
-        /// Peer.
+        /// The name of the peer.
         node: NodeName,
     },
     /// A signed checkpoint of the log and the Merkle frontier at its size.

@@ -18,7 +18,7 @@ const FULL_PERCENT: u128 = 50;
 /// Buckets with this many possible tokens or more are not counted: no one has so many cards with one BIN and last four.
 const COUNTED_BELOW: u128 = 1_000_000_000;
 
-/// The number of possible card tokens: `base^places`, minus the `base^places` of `less`, which are never issued.
+/// The number of possible card tokens: `base^places`, minus the `base^places` of `excluded`, which are never issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     base: u128,

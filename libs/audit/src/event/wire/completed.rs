@@ -1,5 +1,5 @@
 //! The audit log entry of a completed request. The first signature has its own fields, so a request with one signature
-//! is encoded identically in every release.
+//! is encoded identically in every software version.
 
 use super::fields::{digest, key, request_id, tenant};
 use crate::event::{BadLogEntry, EventBody, LoggedSignature};

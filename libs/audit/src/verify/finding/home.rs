@@ -2,7 +2,7 @@
 
 use tally_domain::{NodeName, RequestId};
 
-/// A fault in such work or its votes.
+/// A fault in an operation that a home node performs alone, or in the votes that reserve its budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HomeProblem {

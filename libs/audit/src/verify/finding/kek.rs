@@ -25,8 +25,9 @@ pub enum KekProblem {
         /// The KEK.
         kek: KeyName,
     },
-    /// One request, two outcomes.
-    #[error("request {request} has two outcomes")]
+    /// The log records two KEK operations for one request.
+    #[error("request {request} has two outcomes: the log records two KEK operations for it, but a request may be \
+         carried out only once")]
     TwoOutcomes {
         /// The request.
         request: RequestId,
@@ -104,7 +105,7 @@ pub enum KekProblem {
         /// Its home node.
         home: NodeName,
     },
-    /// The first version is not the one that the majority has named.
+    /// The first version is not the key in the KEK's quorum certificate.
     #[error("the first version of KEK {kek} differs from the key in its quorum certificate")]
     OtherKek {
         /// The KEK.

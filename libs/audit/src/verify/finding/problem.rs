@@ -64,11 +64,12 @@ pub enum Problem {
     #[error("the boot certificate is for another node or another start of this node")]
     OtherBoot,
     /// A start that is not newer than the one before.
-    #[error("start {} does not follow start {}; the node was restored or cloned", .now.0, .before.0)]
+    #[error("the node's start counter did not increase: start {} does not follow start {}; the node was restored or \
+         cloned", .now.0, .before.0)]
     BootNotNewer {
-        /// The start before.
+        /// The incarnation of the previous logged start.
         before: Incarnation,
-        /// This one.
+        /// The incarnation of this start.
         now: Incarnation,
     },
     /// The entry's incarnation is not that of the last logged start.
@@ -127,7 +128,7 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
-    /// The risk provider attestations in an intent contradict its permit.
+    /// The risk provider attestations in an intent contradict the decision to permit it.
     #[error("request {request} was permitted, but its risk provider attestations contradict that decision: {detail}")]
     ContradictsAttestations {
         /// The request.
@@ -138,7 +139,7 @@ pub enum Problem {
     /// The vote fails verification.
     #[error("the vote fails verification: {0}")]
     Vote(BadSignedMessage),
-    /// The vote of another node or start, recorded as its own.
+    /// The node logged a vote as its own, but another node or another incarnation signed it.
     #[error("the vote was signed by {voter}, not by this node since its last logged start")]
     OtherVoter {
         /// The voter.
@@ -189,7 +190,7 @@ pub enum Problem {
     /// The quorum certificate fails verification.
     #[error("the quorum certificate fails verification: {0}")]
     Certificate(#[from] BadCertificate),
-    /// The certificate is for something else.
+    /// The quorum certificate is for a different request or attempt than the entry names.
     #[error("the quorum certificate is not for request {request}, attempt {}", .attempt.0)]
     OtherCertificate {
         /// The request that the entry names.

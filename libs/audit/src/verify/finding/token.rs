@@ -11,7 +11,7 @@ pub enum TokenProblem {
     NotPermitted {
         /// The request.
         request: RequestId,
-        /// The domain.
+        /// The token domain.
         domain: KeyName,
     },
     /// The operation differs from the intent that the client signed.
@@ -21,7 +21,7 @@ pub enum TokenProblem {
     IntentMismatch {
         /// The request.
         request: RequestId,
-        /// The domain.
+        /// The token domain.
         domain: KeyName,
     },
 }

@@ -1,5 +1,8 @@
 //! Checks one log's approvals. If a rule requires approval, the approvers' signatures must precede any vote or
 //! signature in the same log. No vote or signature may follow a rejection or a cancellation.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! "permit" is a logged policy decision that allows a request.
 
 use super::{Request, Walk};
 use crate::event::ApprovalPending;
@@ -22,7 +25,7 @@ const DECIDED_BEFORE_MS: u64 = 2 * 60 * 1_000;
 /// The approvals of a log.
 #[derive(Default)]
 pub(super) struct Trace {
-    /// By the digest that votes name them by.
+    /// The approvals, keyed by the digest with which votes refer to them.
     approvals: BTreeMap<Digest, Approval>,
     rejected: BTreeMap<Request, ApproverName>,
     cancelled: BTreeSet<Request>,

@@ -1,4 +1,6 @@
 //! Checks one log's policy bundles: each follows the active one by a quorum's votes, and decisions use the active one.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
 use crate::event::BundleEvent;
@@ -119,7 +121,7 @@ impl Walk<'_> {
         }
         let time_lock = self.signed_bundles.get(&vote.previous).map_or(0, |before| before.time_lock_ms);
         let seen = self.bundles.seen.get(&vote.bundle.digest);
-        // A change of nodes waits for the operators instead.
+        // A change of the roster's nodes has no time lock. It needs the operators' consent instead.
         let is_time_locked = change.is_empty();
         // A development setup may shorten the time lock, so this is only a warning.
         if is_time_locked && seen.is_some_and(|(at, restrictive)| !restrictive && self.time < at.plus(time_lock)) {

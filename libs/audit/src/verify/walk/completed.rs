@@ -1,4 +1,7 @@
-//! The signatures of a completed request, against the intent and the decision in the same log.
+//! Checks the signatures of a completed request against the intent and the decision in the same log.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! `Fact` is a verified result that is later compared across all logs.
 
 use super::Walk;
 use crate::event::LoggedSignature;

@@ -1,5 +1,8 @@
 //! Checks one log's share epochs. A vote needs a permit and approvals, an epoch needs a certificate, and the active
 //! share must not be erased.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! "permit" is a logged policy decision that allows a request.
 
 use super::Walk;
 use crate::verify::finding::{Problem, RetirementProblem};

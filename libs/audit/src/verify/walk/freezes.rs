@@ -1,4 +1,7 @@
-//! Checks one log's freezes: the node does nothing that a freeze in force stops, and signs only permitted statements.
+//! Checks one log's freezes: the node uses no frozen key, and signs a freeze or an unfreeze vote only for an intent
+//! that it has permitted.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
 use crate::verify::finding::{EntryRef, FreezeProblem, Problem};
@@ -14,8 +17,8 @@ use tally_domain::{Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyNam
 pub(in crate::verify) struct Trace {
     in_force: BTreeMap<FreezeName, Scope>,
     lifted: BTreeSet<FreezeName>,
-    /// Content digests of the messages signed by this log's node. Signatures are left out because they carry hints that
-    /// others can change.
+    /// Content digests of the messages signed by this log's node. Signatures are left out because their key IDs are
+    /// unsigned, so others can change them.
     pub(in crate::verify) own: BTreeSet<Digest>,
     /// Messages signed by other nodes.
     pub(in crate::verify) others: Vec<PeerMessage>,

@@ -1,5 +1,8 @@
 //! Checks operations that a home node performs alone under a limit. The log must show the node's own vote, then the
 //! quorum certificate, and only then the operation.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! `Fact` is a verified result that is later compared across all logs.
 
 use super::Walk;
 use crate::verify::finding::{HomeProblem, Problem};

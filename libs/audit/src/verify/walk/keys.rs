@@ -1,4 +1,7 @@
 //! Checks one log's keys: the names that its node has given, and their certificates.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! `Fact` is a verified result that is later compared across all logs.
 
 use super::Walk;
 use crate::verify::finding::Problem;

@@ -1,5 +1,7 @@
 //! Checks restores from an older copy. The node's work between the copy and its next start is in other logs only. If
 //! operators have accepted the restore, this gap is reported as a warning; otherwise it counts as tampering.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
 use crate::event::Event;

@@ -1,5 +1,9 @@
 //! Checks key retirement and destruction. A vote needs a permit and approvals, each stage needs a quorum certificate,
 //! and nothing may be signed after retirement.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind. A
+//! "permit" is a logged policy decision that allows a request. A `Fact` is a verified result that is later compared
+//! across all logs.
 
 use super::Walk;
 use crate::verify::finding::{Problem, RetirementProblem};

@@ -1,5 +1,7 @@
 //! Checks one log's token domains: each use or change follows a permitted intent for that domain, and happens
 //! while the domain is not frozen.
+//!
+//! `Walk` holds the state of the pass over one log, and calls a handler here for each entry of the matching kind.
 
 use super::Walk;
 use crate::event::{CausingRequest, DomainChanged, TokensUsed};

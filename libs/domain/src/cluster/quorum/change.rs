@@ -3,13 +3,16 @@
 //! At most [`Roster::max_spare`] nodes have missed a given quorum certificate, and at most f are malicious. Any set
 //! larger than the sum includes an honest node that knows the certificate. Every rule here requires such a set
 //! (`docs/adr/0012`).
+//!
+//! Here f is the number of malicious voters that the roster tolerates. `max_spare` is the largest number of nodes that
+//! could be absent from a quorum, under this roster or any earlier one.
 
 use super::{Quorum, Tolerance};
 use crate::base::ids::NodeName;
 use crate::cluster::roster::{NodeRole, Roster, RosterNode};
 use std::collections::BTreeSet;
 
-/// How the nodes of two rosters differ. A node with a new identity key is in both `gone` and `come`.
+/// How the nodes of two rosters differ. A node with a new identity key is in both `removed` and `added`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RosterChange {
     /// Nodes whose machines leave.
@@ -18,7 +21,8 @@ pub struct RosterChange {
     pub added: BTreeSet<NodeName>,
     /// Machines that stay with another role, address or TLS key.
     pub altered: BTreeSet<NodeName>,
-    /// The new tolerance, unless it is the same as before or follows the number of nodes without lowering f.
+    /// The new fault tolerance. `None` if it is unchanged, or if both rosters use the default for their size and f does
+    /// not decrease.
     pub tolerance: Option<Tolerance>,
 }
 
@@ -59,7 +63,8 @@ pub enum BadRosterChange {
     /// A key that another machine has had.
     #[error("{0} has a key that another machine has had; a new machine needs a new identity key and a new TLS key")]
     KeyReused(NodeName),
-    /// A machine would be cut off at the moment of the change.
+    /// A machine keeps none of its TLS keys, so its peers would reject its connections as soon as the change took
+    /// effect.
     #[error("{0} keeps none of its TLS keys; add the new one as `next_tls_spki_sha256`, and drop the old one later")]
     NoTlsKeyKept(NodeName),
     /// Operators confirm one TLS key of a machine at a time.

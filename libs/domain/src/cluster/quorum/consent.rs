@@ -32,10 +32,11 @@ pub enum BadNodeAssignment {
     #[error("the part before `=` is not a valid node name")]
     Name,
     /// The identity key is invalid.
-    #[error("the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong")]
+    #[error("the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong; copy the \
+         identity key from the node's enrolment file")]
     Identity,
     /// The TLS key hash is invalid.
-    #[error("the part after `,` is not 64 hex digits")]
+    #[error("the part after `,` is not 64 hex digits; copy the TLS key hash from the node's enrolment file")]
     TlsKey,
 }
 
@@ -97,7 +98,8 @@ impl fmt::Display for Consent {
     }
 }
 
-/// Returns the operator confirmations that an [allowed](super::may_follow) change needs. Dropping a TLS key needs none.
+/// Returns the operator confirmations that an [allowed](super::check_successor) change needs. Dropping a TLS key needs
+/// none.
 pub fn consents(before: &Roster, after: &Roster) -> Vec<Consent> {
     let left = before.nodes.iter().filter(|old| after.node(&old.name).is_none());
     let left = left.map(|old| NodeAssignment { node: old.name.clone(), machine: None });

@@ -1,4 +1,6 @@
 //! All names of the bank that holds an account, so that a rule finds the bank whichever name a file uses.
+//!
+//! A "name" is a BIC or a clearing number. As in ISO 20022, an `Agent` is a bank.
 
 use super::{Account, Agent, OTHER, clearing, names};
 use std::collections::BTreeSet;

@@ -1,4 +1,6 @@
 //! Normalizes bank numbers in national clearing systems.
+//!
+//! As in ISO 20022 (`MmbId`), a "member" is a bank's number in a clearing system.
 
 use super::names::normalize;
 

@@ -1,4 +1,8 @@
 //! Canonical account names: the IBAN if it can be derived, or else the account number with the bank's clearing number.
+//!
+//! A "name" is a textual identifier of the account, such as `other:DEBLZ:37040044/532013000`, not the name of its
+//! holder. As in ISO 20022, a "member" is a bank's number in a clearing system. Bankgirot and Plusgirot are the Swedish
+//! giro systems.
 
 use super::clearing::{self, BANKGIRO, PLUSGIRO, SYSTEMS};
 use super::{OTHER, iban};

@@ -30,14 +30,14 @@ pub fn key_digest(record: &[u8]) -> Digest {
 /// The retirement or destruction of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyRetirement {
-    /// The key signs nothing any more. Its secret stays.
+    /// The key can no longer sign, but its shares or private key remain stored.
     Retire = 1,
     /// The secret of a retired key is erased.
     Destroy = 2,
 }
 
 impl KeyRetirement {
-    /// The step that an action asks for.
+    /// Returns the stage that `action` requests, or `None` if it neither retires nor destroys a key.
     pub fn of(action: Action) -> Option<Self> {
         [Self::Retire, Self::Destroy].into_iter().find(|stage| stage.action() == action)
     }
@@ -153,7 +153,7 @@ pub struct RetirementVote {
     pub stage: KeyRetirement,
     /// Tenant of the key and of the request.
     pub tenant: Tenant,
-    /// The request that asks for it.
+    /// The ID of the request for this change.
     pub request_id: RequestId,
     /// Digest of that request's intent.
     pub intent: Digest,

@@ -22,7 +22,7 @@ pub const EPOCH_TYPE: &str = "application/vnd.tally.key-epoch.v1+protobuf";
 pub struct EpochVote {
     /// The record of the new shares.
     pub record: KeyRecord,
-    /// The request that asks for them; its tenant is the key's.
+    /// The ID of the request for the new shares. The request belongs to the key's tenant.
     pub request_id: RequestId,
     /// Digest of that request's intent.
     pub intent: Digest,

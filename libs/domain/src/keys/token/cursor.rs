@@ -1,4 +1,7 @@
 //! The progress of key rotations and card imports.
+//!
+//! A rotation processes a token domain's card tokens in sorted order, one batch ("page") at a time. Its cursor is the
+//! last card token processed.
 
 use super::{CardToken, TokenDomain};
 use crate::base::ids::RequestId;
@@ -39,7 +42,7 @@ pub struct RotationRow {
     pub done: u64,
     /// Whether the old key is destroyed when the rotation ends.
     pub shred: bool,
-    /// Last change.
+    /// The time of the last change.
     pub updated_at: UnixMillis,
 }
 
@@ -52,11 +55,11 @@ pub struct ImportRow {
     pub import: RequestId,
     /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
     pub source: [u8; 32],
-    /// Lines that are done.
+    /// The number of input lines processed so far.
     pub lines: u64,
     /// How many of them were rejected.
     pub rejected: u64,
-    /// Last change.
+    /// The time of the last change.
     pub updated_at: UnixMillis,
 }
 
@@ -66,7 +69,7 @@ pub enum CursorWrite {
     /// Records that a rotation has processed another page of card tokens. Fails with `VaultConflict::Cursor` unless
     /// the rotation is running and the page comes after the previous one.
     Rotated {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
         kind: RotationKind,
@@ -79,7 +82,7 @@ pub enum CursorWrite {
     },
     /// A rotation is paused, resumed or finished. If its present state does not allow that: `VaultConflict::Cursor`.
     SetRotation {
-        /// The domain.
+        /// The token domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
         kind: RotationKind,

@@ -1,4 +1,7 @@
 //! The facts about token domains that policy rules can read.
+//!
+//! A domain's mode determines where card numbers are encrypted: in the HSM (`strict`) or in the node's memory
+//! (`hybrid`). A `one-way` domain cannot reveal card numbers, because it does not store them.
 
 use crate::request::intent::Action;
 

@@ -1,5 +1,8 @@
 //! Claimants: the owners of reservations. Reservations of one claimant never conflict, because they cover the same
 //! one-time event.
+//!
+//! For example, an EVM transaction and its replacement with a higher fee have the same account nonce. At most one can
+//! be executed, so both may reserve the same budget.
 
 use crate::base::digest::{Digest, TaggedHash};
 use crate::base::ids::{RequestId, Tenant};

@@ -1,5 +1,9 @@
 //! A voter's record of the reservations in a limit bucket, and the rule that decides whether it may vote for another.
 //! The store applies the rule inside its transaction. Simulations and the model check use the same code.
+//!
+//! A bucket's budget is modelled as the range of units `[0, max)`, and a reservation takes subranges of it. Two
+//! claimants may reserve the same unit only if their reservations are at least one horizon apart. The horizon is the
+//! limit's window plus a margin for clock skew and for the lifetime of a quorum certificate.
 
 mod index;
 mod units;
@@ -240,8 +244,8 @@ impl Ord for BucketLedger {
 }
 
 /// Returns the pruning cutoff after a vote for a reservation issued at `issued_at`. The next reservation may be issued
-/// up to 2D earlier, and be checked by a clock that was set back by 2d. Even then it is a horizon away from the pruned
-/// ones.
+/// earlier by twice `ISSUED_AT_TOLERANCE_MS`, and be checked by a clock that was set back by twice
+/// `CLOCK_TOLERANCE_MS`. Even then it is a horizon away from the pruned ones.
 pub fn prune_cutoff(issued_at: UnixMillis, window_ms: u64) -> UnixMillis {
     issued_at.minus(horizon_ms(window_ms).saturating_add(2 * (ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS)))
 }

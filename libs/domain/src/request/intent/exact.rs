@@ -1,5 +1,5 @@
-//! Actions that are more exact than [`Action`] and [`ContentKind`], which cannot get variants because programs match
-//! them exhaustively.
+//! Exact actions: named subtypes of an action, through which new actions are added. [`Action`] and [`ContentKind`]
+//! cannot get new variants, because programs that use the SDK match them exhaustively.
 //!
 //! Each exact action belongs to one `Action`, its category. The intent has the category as its action, and its content
 //! names the exact action. The client signs that name with the rest, so digests, approvals and votes cover it.

@@ -5,6 +5,8 @@
 //! Three fields distinguish such a vote from a vote in a signing session. The signer set S contains only the home node,
 //! which no threshold key allows. `nonce_binding` and `session` are hashes with tags that no session uses. A quorum
 //! certificate of one kind is therefore never accepted as the other.
+//!
+//! "One-time material" means the presignature or FROST nonces that a threshold signature consumes.
 
 use super::{BadCertificate, QuorumCertificate, VoteBody};
 use crate::base::digest::{Digest, TaggedHash};

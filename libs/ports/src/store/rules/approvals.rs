@@ -1,4 +1,7 @@
 //! A rejection and a cancellation are final, and neither undoes a result.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
 use crate::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, PendingApprovalRow, RequestState};

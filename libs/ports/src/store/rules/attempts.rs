@@ -1,4 +1,7 @@
 //! A node votes once in an attempt, and then releases one partial signature or promises never to.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edits, Tables, store, unchanged};
 use crate::store::{AttemptId, AttemptState, Conflict};

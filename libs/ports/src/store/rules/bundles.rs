@@ -1,4 +1,7 @@
 //! Bundles form a single chain, and a node votes for only one successor of each bundle.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edits, Read, Tables, require, store, unchanged};
 use crate::store::{BundleWrite, Conflict};

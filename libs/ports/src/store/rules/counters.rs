@@ -1,4 +1,11 @@
 //! Start numbers, peers' log heads and checkpoints never decrease. Interrupted checks are counted.
+//!
+//! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
+//! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
+//! A peer's "log head" is the size and Merkle root of its audit log.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edit, Edits, Tables, require, store};
 use crate::store::{Conflict, InterruptedCheck};

@@ -1,6 +1,9 @@
 //! A key's epoch only increases. A node that has voted for an epoch keeps its share until that epoch or a later one is
 //! certified. Every honest holder of the latest certified epoch therefore has its share, regardless of which nodes have
 //! seen the quorum certificate.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edit, Edits, Tables, require, unchanged};
 use crate::store::{Conflict, EpochRow, EpochState, EpochWrite, KeyRow, StoreError, UNTIL_COPIED};

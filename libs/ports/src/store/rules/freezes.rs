@@ -1,4 +1,7 @@
 //! A freeze blocks its keys starting with the write batch that stores it. A lifted freeze never takes effect again.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edits, KeyBlockers, Tables, require, store, unchanged};
 use crate::store::{Conflict, FreezeWrite, StoreError};

@@ -1,5 +1,8 @@
 //! A name belongs to one key permanently. A key's retirement and destruction cannot be reversed, and a KEK's version
 //! number only increases.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::freezes::require_unfrozen;
 use super::{Edit, Edits, Tables, require, store, unchanged};

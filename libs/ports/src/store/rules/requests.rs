@@ -1,4 +1,7 @@
 //! A request id names one intent and has at most one result.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
 use crate::store::{Conflict, RequestState, ReserveId};

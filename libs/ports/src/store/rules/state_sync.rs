@@ -1,5 +1,11 @@
 //! State sync rules. A new machine makes no commitment until enough peers have sent it theirs. After that, it makes no
 //! commitment that contradicts the synced state.
+//!
+//! A "commitment" here is a write that binds the node, such as a vote, a reservation or the assignment of a key name.
+//! An "inherited" request is one whose state came from the sync sources.
+//!
+//! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
+//! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
 use crate::store::{ApprovalWrite, Conflict, FreezeWrite, RetirementWrite, StateSyncWrite, SyncedKeyName, Write};

@@ -1,4 +1,7 @@
 //! The rows that the rules read.
+//!
+//! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
+//! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
 
 use super::RequestRef;
 use crate::hsm::KekId;

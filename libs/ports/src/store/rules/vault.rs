@@ -4,6 +4,9 @@
 //! The storage engine enforces the conditions that an index or a compare-and-set can check, because reading first would
 //! cost one statement per card. These are: a duplicate card token or fingerprint, a full bucket, and a wrapped key or
 //! import cursor that has changed.
+//!
+//! In this file, "token" means a card token, and to "seal" is to encrypt a card number. A "bucket" is the set of card
+//! tokens that preserve the same digits of a card number. It is unrelated to limit buckets.
 
 use super::require;
 use crate::store::tokens::{
@@ -85,7 +88,7 @@ pub struct TokenState {
     pub state: StoredState,
     /// The moment from which it is expired.
     pub expires_at: Option<UnixMillis>,
-    /// Reveals that are left, if they are counted.
+    /// The number of times that the card number may still be revealed, or `None` for no limit.
     pub uses_left: Option<u32>,
 }
 

@@ -8,9 +8,9 @@ use tally_domain::token::VersionState;
 /// How a KEK protects data keys. That decides where they can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KekKind {
-    /// Encrypts data keys that the node may hold for a while (KEK-E).
+    /// The KEK of a hybrid domain (KEK-E). The node can decrypt its data keys and hold them briefly in memory.
     Sealing,
-    /// Wraps data keys that stay in the HSM (KEK-W).
+    /// The KEK of a strict domain (KEK-W). Its data keys are unwrapped only inside the HSM.
     Wrapping,
 }
 
@@ -34,7 +34,7 @@ pub struct DomainKekRow {
     pub state: VersionState,
     /// How many data keys are under it.
     pub data_keys: u64,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 

@@ -1,4 +1,8 @@
 //! The rows that the vault's store returns, and the trait that reads them.
+//!
+//! In this file, "domain" means a token domain, "token" a card token, and "sealed" encrypted. A domain's data key
+//! encrypts card numbers, its KEK wraps the data key, and its blind-index key computes the HMAC fingerprints by which
+//! card numbers are looked up.
 
 use super::super::StoreError;
 use super::{CardFacts, DomainKekRow, ImportRow, KeyToDestroy, RotationKind, RotationRow, SealedCard, WrappedKey};
@@ -14,7 +18,7 @@ use tally_domain::token::{
 pub struct DomainRow {
     /// Its name.
     pub domain: TokenDomain,
-    /// Encoded record.
+    /// The domain's encoded specification.
     pub record: Vec<u8>,
     /// The node whose HSM has its keys.
     pub home: NodeName,
@@ -22,7 +26,7 @@ pub struct DomainRow {
     pub reuse: Reuse,
     /// Its state.
     pub state: DomainState,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 
@@ -37,9 +41,9 @@ pub struct DataKeyRow {
     pub wrapped: Option<WrappedKey>,
     /// The number of encryptions under it.
     pub seal_count: u64,
-    /// How many tokens are under it.
+    /// The number of card tokens whose card number is encrypted with this version.
     pub tokens: u64,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 
@@ -52,14 +56,14 @@ pub struct IndexKeyRow {
     pub state: VersionState,
     /// Its HSM object ID (`CKA_ID`).
     pub object: [u8; 16],
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 
 /// A token as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRow {
-    /// The token.
+    /// The card token.
     pub token: CardToken,
     /// Its stored state.
     pub state: StoredState,
@@ -67,13 +71,13 @@ pub struct TokenRow {
     pub sealed: Option<SealedCard>,
     /// The non-secret attributes of its card number, unless it is shredded.
     pub facts: Option<CardFacts>,
-    /// The subject whose card it is.
+    /// The subject: the tenant's ID for the customer who owns the card.
     pub subject: Option<Subject>,
     /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
-    /// Reveals that are left, if they are counted.
+    /// The number of times that the card number may still be revealed, or `None` for no limit.
     pub uses_left: Option<u32>,
-    /// When it was made.
+    /// The creation time.
     pub created_at: UnixMillis,
 }
 

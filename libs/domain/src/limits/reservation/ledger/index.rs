@@ -1,5 +1,8 @@
 //! An index of a limit bucket's reservations by claimant, range and age. A lookup reads only the relevant reservations,
 //! however many the bucket has.
+//!
+//! A reservation takes ranges out of the bucket's budget `[0, max)`. It excludes other claimants from them for one
+//! "horizon": the limit's window plus a safety margin. A claimant is identified by its exclusion key.
 
 use super::units::{Units, largest_reservation};
 use super::{Claimant, VotedReservation};
