@@ -8,10 +8,10 @@ use std::process::Command;
 
 use crate::ci::{execute, target_dir};
 
-/// Names the cache. The Makefile sets it.
+/// The environment variable with the cache's path. The Makefile sets it.
 pub(crate) const VARIABLE: &str = "TALLY_CACHE";
 
-/// The cache. Without the variable, the same things are kept in the target directory.
+/// Returns the cache's directory. If the variable is not set, it is `cache` in Cargo's target directory.
 pub(crate) fn directory(root: &Path) -> PathBuf {
     let named = std::env::var_os(VARIABLE).filter(|path| !path.is_empty());
     named.map_or_else(|| target_dir(root).join("cache"), |path| root.join(path))

@@ -1,4 +1,5 @@
-//! The quick check: format, tidy, and clippy and tests of the crates that were edited. It starts no cluster.
+//! The quick check: formatting and the project's own rules (`tidy`), then clippy and the tests of the edited crates. It
+//! starts no cluster.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ pub fn run(root: &Path, named: &[String]) -> anyhow::Result<()> {
     } else {
         stages.run("clippy and tests", || {
             let mut tests = nextest(root)?;
-            // Without the gate's optimisation, because compiling takes longer here than the tests do.
+            // Skip the optimisation that `cargo xtask ci` uses, because compiling takes longer here than the tests do.
             tests.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
             tests.args(["--profile", "check", "--no-tests", "warn"]);
             execute(root, tests.args(packages.iter().flat_map(|name| ["--package", name])))

@@ -1,4 +1,5 @@
-//! The gate: every check and test, with the time that each stage took.
+//! `cargo xtask ci`, called the gate because every change must pass it. It runs all checks and tests except the long
+//! runs, and reports the time that each stage took.
 //!
 //! A failed stage does not stop the stages that can run without it, so one run reports all failures.
 
@@ -25,7 +26,7 @@ const COMPILER_VARIABLE: &str = "TALLY_COMPILER";
 pub(crate) const BUILD_ALL: [&str; 5] = ["build", "--locked", "--workspace", "--all-targets", "--keep-going"];
 
 /// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` sets the
-/// same two variables, but only checks: it would read every dependency a second time.
+/// same two variables, but produces no binaries, so running it separately would process every dependency a second time.
 pub(crate) fn linting_cargo() -> Command {
     let mut cargo = Command::new("cargo");
     lint(&mut cargo);

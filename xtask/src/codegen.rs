@@ -1,7 +1,6 @@
 //! Generates Rust from `proto/`: the gRPC API with its descriptor set, the signed messages and the audit log entries.
 //!
-//! The code is committed: a build needs neither protoc nor a build script, and a change of the contract is seen in
-//! review.
+//! The code is committed: a build needs neither protoc nor a build script, and reviewers see every change to the API.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
-/// Where the contract is, below the root of the workspace.
+/// The directory of the `.proto` files, below the root of the workspace.
 const PROTO_ROOT: &str = "proto";
 /// The package of the gRPC API, as a directory below [`PROTO_ROOT`].
 const PACKAGE_DIR: &str = "tally/v1";
@@ -168,7 +167,7 @@ fn read_dir(directory: &Path) -> anyhow::Result<Files> {
     Ok(files)
 }
 
-/// Names that are in one of the two only, or in both with different contents.
+/// Returns the names of the files that are missing from either set, or whose contents differ.
 fn differing_names<'a>(generated: &'a Files, found: &'a Files) -> Vec<&'a str> {
     let mut names: Vec<&str> = generated.keys().chain(found.keys()).map(String::as_str).collect();
     names.sort_unstable();

@@ -38,7 +38,7 @@ pub fn run(root: &Path, errors: Errors) -> anyhow::Result<()> {
             different.push(format!("{} fails with other errors than expected:\n{found}", program.display()));
         }
     }
-    ensure!(different.is_empty(), "{}If they are right: cargo xtask compile-fail --record", different.concat());
+    ensure!(different.is_empty(), "{}If the new errors are correct, record them: cargo xtask compile-fail --record", different.concat());
     println!("{} programs fail to compile, as they must", programs.len());
     Ok(())
 }

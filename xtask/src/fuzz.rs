@@ -14,7 +14,7 @@ const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-covera
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing";
 
-/// Longest input that is tried: most readers refuse above 64 KiB, and long inputs are slow ones.
+/// Longest input that is tried: most decoders reject more than 64 KiB, and long inputs slow the fuzzer down.
 const LENGTH_MAX: u32 = 32 * 1024;
 
 /// The time after which one input counts as a hang.
@@ -38,7 +38,8 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
         "--profile",
         "fuzz",
     ]);
-    // Naming the target keeps the instrumentation out of build scripts, which nothing links the counters for.
+    // With an explicit `--target`, cargo does not apply `RUSTFLAGS` to build scripts. They are not linked with
+    // libFuzzer, so they cannot be instrumented.
     build.args(["--target", &host, "--target-dir"]).arg(&fuzz_dir).env("RUSTFLAGS", INSTRUMENTED);
     run_step(root, "build, instrumented", &mut build)?;
     let program = fuzz_dir.join(&host).join("fuzz/guided");
@@ -69,7 +70,7 @@ fn host() -> anyhow::Result<String> {
     Ok(host.context("rustc does not say which host it is for")?.to_owned())
 }
 
-/// The names of all fuzz targets, as the gate's smoke test lists them.
+/// The names of all fuzz targets, as the test `every_target` prints them.
 fn names(root: &Path) -> anyhow::Result<Vec<String>> {
     let list =
         ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];

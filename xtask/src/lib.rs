@@ -1,9 +1,9 @@
 //! The project's checks, as `cargo xtask`.
 //!
-//! It runs the gate ([`ci`]), the quick check ([`check`]) and the long runs ([`long`], [`fuzz`], [`speed`]). It also
-//! generates the code of `proto/` ([`codegen`]) and the [`manual`], enforces the project's own rules ([`tidy`],
-//! [`compile_fail`]), and records and builds releases for the compatibility tests ([`record`], [`released`]). No other
-//! crate depends on this one, and it depends on none of them.
+//! It runs the checks that every change must pass, called the gate ([`ci`]), the quick check ([`check`]) and the long
+//! runs ([`long`], [`fuzz`], [`speed`]). It also generates the code of `proto/` ([`codegen`]) and the [`manual`],
+//! enforces the project's own rules ([`tidy`], [`compile_fail`]), and records and builds releases for the compatibility
+//! tests ([`record`], [`released`]). No other crate depends on this one, and it depends on none of them.
 #![expect(clippy::print_stdout, reason = "a tool for the terminal reports there")]
 
 mod cache;

@@ -1,4 +1,5 @@
-//! The long runs: checks that take too long for every change. Continuous integration runs one of them after each gate.
+//! The long runs: checks that take too long for every change. Continuous integration runs one of them after each `cargo
+//! xtask ci`.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,10 +10,10 @@ use anyhow::{Context as _, ensure};
 use crate::ci::{linting_cargo, run_step, target_dir};
 use crate::{cache, fuzz, speed};
 
-/// How long the long storm lasts.
+/// The duration of the storm test, which injects random faults into a cluster.
 const STORM_SECONDS: &str = "600";
 
-/// Lines of the long import.
+/// The number of lines in the card file of the import test.
 const IMPORT_LINES: &str = "1000000";
 
 /// One of the long runs.
@@ -26,7 +27,8 @@ pub enum Long {
     Import,
     /// Coverage-guided fuzzing of every decoder.
     Fuzz,
-    /// The whole search for changes of the roster that break a limit, and every kill during each change of shares.
+    /// The exhaustive search for roster changes that let a velocity limit be exceeded, and the tests that kill a node
+    /// at each point of a refresh, repair or reshare.
     Rosters,
     /// The suite of the HSM adapter on a second PKCS#11 module, which is built first.
     Hsm,
@@ -53,7 +55,7 @@ pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
     run(root, Some(turn))
 }
 
-/// Runs one of them, or all.
+/// Runs the given long run, or all of them if `part` is `None`.
 pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
     if part != Some(Long::Speed) {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
@@ -72,7 +74,8 @@ pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
     })
 }
 
-/// Names the whole workspace, so that cargo joins features as in `make test` and compiles nothing again.
+/// Builds the command for the end-to-end tests that match `filter`. It selects the whole workspace, so that cargo
+/// unifies features as in `make test` and compiles nothing again.
 fn end_to_end(root: &Path, filter: &str) -> Command {
     let mut test = linting_cargo();
     test.args(["test", "--locked", "--workspace", "--test", "e2e", filter, "--", "--nocapture"]);

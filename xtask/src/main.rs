@@ -81,9 +81,9 @@ enum Long {
     Storm,
     /// Import a card file with a million lines
     Import,
-    /// Run the exhaustive search of roster changes, and test every kill point of each change of shares
+    /// Run the exhaustive search of roster changes, and kill a node at each point of a refresh, repair or reshare
     Rosters,
-    /// Run the HSM adapter's tests on Kryoptic too, as `make test-hsm` does
+    /// Run the HSM adapter's tests on Kryoptic (a second software HSM) too, as `make test-hsm` does
     Hsm,
     /// Compare the speed of the last release and the current code in interleaved runs
     Speed,

@@ -18,7 +18,8 @@ use crate::tools::Tool;
 const SUMMARY: &str = "docs/SUMMARY.md";
 const SETTINGS: &str = "docs/book.toml";
 
-/// The gate's stage. The programs must have been built, because the CLI reference is their help text.
+/// Builds the manual and checks its generated pages, as a stage of `cargo xtask ci`. The programs must have been built,
+/// because the CLI reference is their help text.
 pub(crate) fn check(root: &Path) -> anyhow::Result<()> {
     build(root)?;
     reference::check(root, &reference::built_programs(root))

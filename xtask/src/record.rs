@@ -34,7 +34,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     released::programs(root)?;
     run_step(root, "current programs", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
     for arguments in RECORDERS {
-        // With the whole workspace cargo selects the same features as in the gate, and compiles nothing again.
+        // With the whole workspace cargo selects the same features as in `cargo xtask ci`, and compiles nothing again.
         let mut test = linting_cargo();
         run_step(
             root,

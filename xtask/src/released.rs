@@ -1,6 +1,8 @@
-//! The programs of the last release, built from the repository's own history, for tests that run them beside today's.
+//! The programs of the last release, built from the repository's own history, for tests that run them alongside the
+//! current code.
 //!
-//! They are built with the gate's profile and features, in the same target directory, so the dependencies are reused.
+//! They are built with the Cargo profile and features of `cargo xtask ci`, in the same target directory, so the
+//! dependencies are reused.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -87,7 +89,7 @@ pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let cargo = || {
         let mut cargo = Command::new("cargo");
         cargo.args(["build", "--locked", "--release"]);
-        // The packages of `make build`, so that features are joined alike and its work is not done again.
+        // The packages of `make build`, so that cargo unifies features in the same way and reuses that build.
         cargo.args(PROGRAMS.into_iter().flat_map(|program| ["-p", program]));
         cargo.arg("--target-dir").arg(&target);
         cargo
@@ -105,7 +107,7 @@ pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     Ok((programs_dir, target.join("release")))
 }
 
-/// The files of a commit, without touching the checkout.
+/// Extracts the files of a commit into `tree`, without touching the checkout.
 fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
     let lookup =
         Command::new("git").args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).current_dir(root).output();
@@ -126,7 +128,8 @@ fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
     fs::remove_file(&archive).with_context(|| format!("cannot remove {}", archive.display()))
 }
 
-/// Gives the tree today's profiles: under its own, cargo would compile every dependency a second time.
+/// Copies the current Cargo profiles into the release's source tree. With the release's own profiles, cargo would
+/// compile every dependency a second time.
 fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
     /// The profiles begin at this line, and are the last tables of a manifest.
     const FIRST: &str = "\n[profile.dev]\n";

@@ -1,5 +1,9 @@
 //! Benchmarks optimised builds of the last release and the current code in interleaved runs, and prints the medians
-//! side by side. It fails when a call fails, and never because of a time.
+//! side by side. It fails if a call fails, but never because a result is slow.
+//!
+//! `hot` is an ECDSA threshold key, and `fast` is an Ed25519 one. A pool is a node's stock of presignatures for one
+//! key. A rest is an idle period in which the nodes refill their pools. In the JSON of `tally bench`, `floor` is the
+//! baseline of health check calls, and `keeping` is tokenization.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +15,7 @@ use serde_json::Value;
 
 use crate::released;
 
-/// Runs of each program for a row; the median counts.
+/// The number of runs of each build for one row of the table. The median is reported.
 const RUNS: usize = 3;
 
 /// Longest rest before a run. It ends earlier when all pools are full, after which nothing changes.
@@ -36,8 +40,8 @@ enum Figure {
 
 const RATE: Figure = Figure::At("a second", "/signing/rate");
 
-/// A headline, the arguments of `tally bench`, and the figures. With `--count` a run begins with full pools, else with
-/// what a run like it leaves of those of `hot`.
+/// A headline, the arguments of `tally bench`, and the figures. A run with `--count` begins with full pools. Any other
+/// run on `hot` first drains that key's pools, so that it measures sustained load.
 type Row = (&'static str, &'static str, &'static [Figure]);
 
 const BURST: &str = "sign hot --evm --concurrency 16 --count 500 --seconds 60";
@@ -114,8 +118,8 @@ impl Figure {
     }
 }
 
-/// A figure over all runs. On a shared machine runs differ by more than programs do, and a median alone would hide
-/// that.
+/// A figure over all runs. On a shared machine, two runs can differ by more than the two builds do, and a median alone
+/// would hide that.
 struct Spread {
     least: f64,
     median: f64,
@@ -135,9 +139,9 @@ fn number(answer: &Value, pointer: &str) -> Option<f64> {
 
 /// A development cluster that runs until it is dropped.
 struct Cluster {
-    /// Its own `tally`, which manages it.
+    /// The `tally` of the same version as the cluster, which manages the cluster.
     tally: PathBuf,
-    /// Today's, which measures both.
+    /// The current `tally`, which generates the load for both clusters.
     caller: PathBuf,
     dir: PathBuf,
     up: Child,
@@ -188,13 +192,14 @@ impl Cluster {
             let name = key.get("name")?.as_str()?.to_owned();
             Some((name, number(key, "/presignatures")?, number(key, "/presignatures_wanted")?))
         };
-        keys.map(pool).collect::<Option<_>>().context("the status does not tell of presignatures")
+        keys.map(pool).collect::<Option<_>>().context("the node status has no presignature counts")
     }
 
     fn rest(&self) -> anyhow::Result<()> {
         let began = Instant::now();
         loop {
-            // The status also fails for the moment in which nodes have not heard that all have a new bundle.
+            // `node status` fails briefly after a bundle change, until each node knows that its peers have the new
+            // bundle.
             let is_full = self.pools().map(|pools| pools.iter().all(|(_, ready, wanted)| ready >= wanted));
             if matches!(is_full, Ok(true)) || began.elapsed() >= REST_MAX {
                 return is_full.map(drop);

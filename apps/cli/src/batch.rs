@@ -1,4 +1,5 @@
-//! `tally batch`: many transactions over one stream.
+//! `tally batch`: signs a file of EVM transactions over one gRPC stream. Each transaction is a separate request, and is
+//! identified in the output by its line number in the file.
 
 mod store;
 
@@ -13,8 +14,8 @@ use tally_cli_support::{crosscheck, evm_tx, input};
 use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
-/// Maximum number of transactions in a batch. That is half an hour of signing for one key, and less than an intent's
-/// lifetime for a fast key.
+/// Maximum number of transactions in a batch. A slow key needs half an hour to sign that many. A fast key finishes
+/// before the intents expire.
 const BATCH_MAX: usize = 10_000;
 
 /// Maximum file size: 4 KiB of JSON per transaction. Most need a tenth of that.
@@ -104,11 +105,11 @@ impl Batch {
     }
 }
 
-/// Senders by their addresses, and a line of each.
+/// Maps each `from` address to the first line that has it. `None` stands for transactions without `from`.
 type Senders = BTreeMap<Option<[u8; 20]>, usize>;
 
-/// The transactions of a file, each with the line that it begins in. A JSON object may go over several lines, and stand
-/// in a list; anything else ends with its line.
+/// Splits a file into transactions, each with the number of its first line. A JSON object may span several lines, and
+/// may be an element of a JSON array. A hex payload ends at a newline, a comma or `]`.
 fn items(text: &str) -> Vec<(usize, &str)> {
     let (mut items, mut line, mut rest) = (Vec::new(), 1, text);
     while let Some(first) = rest.chars().next() {
@@ -159,7 +160,7 @@ impl SignFailure {
         }
     }
 
-    /// As `tally sign` shows it.
+    /// Formats the error with its metadata, as `tally sign` does.
     fn text(&self) -> String {
         match self {
             Self::Call(error) => {
@@ -211,7 +212,7 @@ async fn shutdown_signal() {
 struct Outcomes {
     out: Printer,
     lines: Vec<Line>,
-    /// Lines whose outcome is in the document.
+    /// The number of lines whose outcome has been printed to the JSON document.
     printed: usize,
 }
 
@@ -238,7 +239,7 @@ impl Outcomes {
         }
     }
 
-    /// Whether a line may still be signed if it is asked for again.
+    /// Whether a line may still be signed if its request is resent.
     fn has_retryable(&self) -> bool {
         let open = |failure: &SignFailure| matches!(failure, SignFailure::Call(error) if error.is_transient());
         self.lines.iter().any(|line| line.outcome.as_ref().is_none_or(|outcome| outcome.as_ref().is_err_and(open)))

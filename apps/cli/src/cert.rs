@@ -15,10 +15,11 @@ use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::pem::{self, CertDetails, Chain, CsrKey};
 use tally_domain::{ClientId, ClusterId, NodeName};
 
-/// A year, and a month to renew in.
+/// The default validity of a node's certificate: one year, plus a month in which to renew it.
 const NODE_DAYS: u32 = 397;
 
-/// Shorter than for nodes, because client keys are stored on more machines, which are less well protected.
+/// The default validity of a client's certificate. It is shorter than for nodes, because client keys are stored on more
+/// machines, which are less well protected.
 const CLIENT_DAYS: u32 = 90;
 
 /// `tally cert ...`
@@ -125,7 +126,7 @@ impl Sign {
     }
 }
 
-/// Shows a certificate as it reads from its new file, and the next step.
+/// Reads back a newly written certificate, and shows it together with the user's next step.
 fn render_written(file: &Path, next: String) -> anyhow::Result<CommandOutput> {
     let facts = Chain::read(file)?.first;
     let text = format!("wrote {}\n{}\n{next}", file.display(), facts.lines().join("\n"));
@@ -154,7 +155,7 @@ fn days() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX))
 }
 
-/// Reads a name or an IP address, as a certificate has it.
+/// Parses a host name or an IP address, and normalizes it for use as a subject alternative name.
 pub fn host(text: &str) -> Result<String, String> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     match ServerName::try_from(bare) {

@@ -1,4 +1,9 @@
 //! `tally domain`: manages token domains and the lifecycle of their keys.
+//!
+//! A domain has three kinds of versioned key. The data key encrypts card numbers, and the KEK wraps the data key. The
+//! index key computes the fingerprint (an HMAC of the card number) by which a card is looked up. Shredding rotates
+//! these keys and destroys their old versions, so that the HSM cannot decrypt deleted cards in old copies of the
+//! database.
 
 use crate::intents::IntentStore;
 use serde_json::{Value, json};
@@ -63,7 +68,7 @@ pub struct Create {
     ///
     /// `per-domain` returns the card's existing token, regardless of the cardholder. The domain stores no subjects.
     ///
-    /// `per-subject` returns the card's existing token for the same subject.
+    /// `per-subject` returns the card's existing token for the same subject (the cardholder's identifier).
     #[arg(long, default_value = "per-domain", value_parser = reuse)]
     reuse: Reuse,
     /// The way in which card numbers are protected.
@@ -72,7 +77,7 @@ pub struct Create {
     ///
     /// `strict` does all encryption in the HSM.
     ///
-    /// `one-way` stores only a fingerprint, so card numbers cannot be revealed.
+    /// `one-way` stores only a fingerprint (a keyed hash of the card number), so card numbers cannot be revealed.
     #[arg(long, default_value = "hybrid", value_parser = ["hybrid", "strict", "one-way"])]
     mode: String,
     /// The number of times that each token may be revealed. Requires `--reuse random`.
@@ -88,7 +93,7 @@ pub struct Create {
     request: Request,
 }
 
-/// How a request is named and noted.
+/// The options that set a request's ID and its note.
 #[derive(Debug, clap::Args)]
 struct Request {
     /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
@@ -101,7 +106,7 @@ struct Request {
     note: String,
 }
 
-/// A change of a domain as a whole.
+/// The arguments of every command that changes a token domain.
 #[derive(Debug, clap::Args)]
 pub struct DomainArgs {
     /// The name of the token domain.
@@ -110,7 +115,7 @@ pub struct DomainArgs {
     request: Request,
 }
 
-/// A change of a rotation.
+/// The arguments for pausing or continuing a key rotation.
 #[derive(Debug, clap::Args)]
 pub struct RotationArgs {
     #[command(flatten)]
@@ -126,6 +131,9 @@ pub struct Rotate {
     #[command(flatten)]
     of: DomainArgs,
     /// The key to rotate: kek, data or index.
+    ///
+    /// The data key encrypts card numbers, and the KEK wraps the data key. The index key computes the fingerprints by
+    /// which cards are looked up.
     #[arg(long, value_parser = parse_rotated_key, required_unless_present = "shred", conflicts_with = "shred")]
     key: Option<RotatedKey>,
     /// Rotate all keys, destroy their old versions, and wait for completion.
@@ -328,15 +336,15 @@ fn format(word: &str) -> Result<Format, String> {
 }
 
 fn reuse(word: &str) -> Result<Reuse, String> {
-    Reuse::parse(word).ok_or_else(|| "random, per-domain or per-subject".into())
+    Reuse::parse(word).ok_or_else(|| "expected random, per-domain or per-subject".into())
 }
 
 fn brand(word: &str) -> Result<Brand, String> {
-    Brand::parse(word).ok_or_else(|| Brand::ALL.iter().map(|b| b.as_str()).collect::<Vec<_>>().join(", "))
+    Brand::parse(word).ok_or_else(|| format!("expected one of {}", Brand::ALL.iter().map(|b| b.as_str()).collect::<Vec<_>>().join(", ")))
 }
 
 fn parse_rotated_key(word: &str) -> Result<RotatedKey, String> {
-    RotatedKey::parse(word).ok_or_else(|| "kek, data or index".into())
+    RotatedKey::parse(word).ok_or_else(|| "expected kek, data or index".into())
 }
 
 fn span(text: &str) -> Result<NonZeroU32, String> {

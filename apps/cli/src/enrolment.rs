@@ -45,7 +45,7 @@ impl Enrolment {
         Ok(Self { cluster: roster.cluster, entry })
     }
 
-    /// The text of its file.
+    /// Formats the content of the enrolment file.
     pub fn text(&self) -> String {
         let note = "# Enrolment file for the roster. It contains no secrets. Confirm its keys with its owner before \
              you use it.";
@@ -54,7 +54,7 @@ impl Enrolment {
 }
 
 impl Entry {
-    /// Its table in `roster.toml`, after an empty line.
+    /// Formats the entry as a TOML table for `roster.toml`, preceded by an empty line.
     pub fn table(&self) -> String {
         match self {
             Self::Node(RosterNode { name, role, address, identity, tls_spki_sha256, .. }) => format!(

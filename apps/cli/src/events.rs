@@ -1,4 +1,7 @@
 //! `tally events`: prints a node's events as text lines or as CloudEvents.
+//!
+//! Events are derived from the node's audit log. Each has a cursor, which names the node and a position in that log
+//! from which reading can resume.
 
 use crate::request::watch::{OutageNotice, RETRY_DELAY, find_node};
 use anyhow::Context as _;
@@ -71,7 +74,7 @@ impl Events {
         }
     }
 
-    /// Converts `--since` to the form that nodes accept. Also returns the node, if it is a cursor.
+    /// Converts `--since` to the form that nodes accept. Also returns the cursor's node, if `--since` is a cursor.
     fn start_position(&self) -> Result<(String, Option<NodeName>), UsageError> {
         let Some(text) = self.since.as_deref().or((!self.follow).then_some(DEFAULT_SINCE)) else {
             return Ok((String::new(), None));

@@ -1,4 +1,7 @@
 //! `tally freeze` and `tally unfreeze`.
+//!
+//! The scope of a freeze is one key or the whole cluster. The node that receives a freeze announces it to its peers.
+//! The `told` field of its response lists which peers have acknowledged the announcement, and which have not.
 
 use crate::intents::IntentStore;
 use futures_util::future::join_all;

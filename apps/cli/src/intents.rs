@@ -22,7 +22,7 @@ const FILE_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 /// can still ask for its result.
 const RETENTION_AFTER_EXPIRY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The store of a profile's signed intents.
+/// The directory that holds a profile's signed intents, one file per request ID.
 pub struct IntentStore {
     dir: PathBuf,
 }

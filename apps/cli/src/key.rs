@@ -93,7 +93,7 @@ pub enum Key {
         #[arg(long, required = true, value_delimiter = ',')]
         node: Vec<NodeName>,
     },
-    /// Change the threshold of a key or the nodes that hold its shares.
+    /// Change a key's threshold, or the set of nodes that hold its shares.
     ///
     /// The public key and addresses do not change.
     Reshare {

@@ -63,7 +63,7 @@ enum Command {
     /// Freeze a key or the whole cluster in an emergency.
     ///
     /// A freeze stops the operations that use the frozen keys. It takes effect immediately on the node that receives
-    /// it, which announces it to the other nodes.
+    /// the request. That node then announces the freeze to the other nodes.
     Freeze(freeze::Freeze),
     /// Unfreeze a key or the cluster. Requires a majority of nodes.
     Unfreeze(freeze::Unfreeze),
@@ -129,7 +129,7 @@ enum Command {
     /// Show the status of backups, rehearse a recovery, or destroy old backups.
     #[command(subcommand)]
     Recovery(recovery::Recovery),
-    /// Measure throughput and latency against a baseline call from the same run.
+    /// Measure throughput and latency, and compare them with those of a health check call in the same run.
     #[command(subcommand)]
     Bench(bench::Bench),
     /// Print a shell completion script.

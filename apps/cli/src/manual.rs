@@ -95,7 +95,7 @@ mod tests {
         }
     }
 
-    /// The gRPC codes that were wrong in 0.1.0 (`google/rpc/code.proto`). Clients do not retry after
+    /// The error reasons whose gRPC codes were wrong in 0.1.0 (`google/rpc/code.proto`). Clients do not retry after
     /// `FAILED_PRECONDITION`, and treat `DATA_LOSS` as corruption.
     const CORRECTED: [&str; 3] =
         ["BUNDLE_MISMATCH FailedPrecondition 5", "STALE_INCARNATION FailedPrecondition 5", "BLOB_TAMPERED DataLoss 1"];

@@ -1,4 +1,8 @@
 //! `tally node`: node status and setup.
+//!
+//! The status includes the state of each HSM's circuit breaker, which opens after repeated device failures. The number
+//! after `start` is the node's incarnation. A recovering node was restored from an older copy of its database, and a
+//! learning node is in state sync.
 
 mod brief;
 mod certificates;
@@ -71,7 +75,7 @@ fn clock_offset(there: UnixMillis, here: UnixMillis) -> i64 {
 }
 
 /// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does
-/// not count against the nodes.
+/// not make the cluster unhealthy.
 fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
     let (problems, votes) = (problems(responses), VoterAvailability::of(responses));
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };

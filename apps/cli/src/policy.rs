@@ -46,7 +46,7 @@ pub enum Policy {
     Check {
         /// The directory of the bundle.
         dir: PathBuf,
-        /// Also use the cvc5 solver to prove that no rule can fail to evaluate, and to find rules that never decide.
+        /// Also use the cvc5 solver to prove that no rule can fail to evaluate, and to find redundant rules.
         #[arg(long)]
         prove: bool,
         /// An older bundle to compare with, as a directory or a signed file. Requires --prove.
@@ -80,6 +80,8 @@ pub enum Policy {
     /// The command edits the bundle's directory, and shows who must consent to the change.
     Nodes(nodes::Nodes),
     /// Pack and sign a bundle, or add a signature to a bundle that another admin has packed.
+    ///
+    /// Packing combines the files of the bundle's directory into one file, and fixes its validity period.
     Sign(sign::Sign),
     /// Propose a signed bundle to the nodes as the successor of the active bundle.
     ///
@@ -105,7 +107,7 @@ pub enum Policy {
     },
     /// List the bundles that a node knows, with the status of each.
     History,
-    /// Simulate a signing request under the active bundle or a draft.
+    /// Simulate a signing request under the active bundle, or under a draft of the next one.
     ///
     /// The command shows the deciding rules, the required approvers and the remaining budget of velocity limits. It
     /// signs nothing and consumes no budget.
@@ -136,7 +138,8 @@ pub enum Policy {
     Limits,
     /// Run the bundle's test cases in `tests/*.case.toml`.
     ///
-    /// The command also lists the thresholds in the policy that could change by one step without failing any case.
+    /// The command also lists the numbers in rules and limits that no case tests at the boundary: each could be
+    /// slightly higher or lower without failing any case.
     Test {
         /// The directory of the bundle.
         dir: PathBuf,

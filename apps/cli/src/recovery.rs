@@ -33,7 +33,8 @@ pub enum Backup {
 pub enum Recovery {
     /// Show the status of each node's backups.
     ///
-    /// The status includes the age of the backups, the last drill, and old backups that can still be decrypted.
+    /// The status includes the age of the backups, the last recovery drill (see `tally recovery drill`), and old
+    /// backups that can still be decrypted.
     ///
     /// Exits with code 1 if a problem needs attention, or else with code 5 if a node's status is unavailable.
     Status,

@@ -51,7 +51,8 @@ pub enum Request {
     },
     /// Print a line whenever a request changes on one node, until interrupted.
     Watch {
-        /// Resume from a cursor that was printed earlier, on the node that the cursor names.
+        /// Resume from a cursor (a position in one node's changes) that was printed earlier, on the node that the
+        /// cursor names.
         ///
         /// Pass NODE/0, such as node-1/0, to start from that node's first request. By default, the command shows only
         /// new changes, from the first node that responds.

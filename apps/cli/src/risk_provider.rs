@@ -18,7 +18,7 @@ use tally_domain::{ModelName, RiskProviderName, VerdictName};
 /// The maximum size of a request to a risk provider: an intent plus its content.
 const REQUEST_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
-/// The sources to ask about a request.
+/// The risk providers from which to fetch attestations for a request.
 #[derive(Debug, clap::Args)]
 pub struct RiskProviderArgs {
     /// A shell command that fetches an attestation from a risk provider. Repeat it for each provider.
@@ -103,7 +103,7 @@ impl RiskProvider {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
         let usage =
-            || UsageError("this reads a request from standard input; pass it to `tally sign --risk-provider`".into());
+            || UsageError("this command reads a request from standard input; pass the command to `tally sign --risk-provider`".into());
         ensure!(!std::io::stdin().is_terminal(), usage());
         let key = signing_key(&key)?;
         let intent = read_request(&input::read_limited(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;

@@ -1,4 +1,5 @@
-//! `tally node init` and `tally client init`: the directory of a new node or client, made on its own machine.
+//! `tally node init` and `tally client init`: create the keys and configuration of a new node or client. They run on
+//! the machine that will use the keys.
 
 pub mod client;
 pub mod node;

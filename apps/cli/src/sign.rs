@@ -258,7 +258,8 @@ fn is_evm_transaction(signed: &Signed) -> bool {
     signed.format.is_none() && !signed.signed_payload.is_empty()
 }
 
-/// Notes on invisible bytes that are signed too: a verifier with only the visible text would fail.
+/// Returns warnings about invisible bytes in a message, such as a trailing newline. These bytes are signed too, so the
+/// signature does not verify against the visible text alone.
 fn invisible_byte_notes(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     if !kind.payload().is_some_and(PayloadKind::is_message) {
         return Vec::new();

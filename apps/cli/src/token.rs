@@ -1,5 +1,8 @@
 //! `tally token`: card numbers (PANs) and their card tokens. A PAN is read from standard input, and is never an
 //! argument.
+//!
+//! An intent is recorded in the audit log, so it contains only a commitment to the PAN. `BoundCard` holds the PAN
+//! itself, bound to the request ID, and is sent alongside the intent.
 
 use crate::domain::with_verdict;
 use crate::intents::IntentStore;
@@ -31,7 +34,7 @@ pub enum Token {
     Suspend(TokenArgs),
     /// Resume a suspended card token, so that it can be revealed again.
     Resume(TokenArgs),
-    /// Delete the card number of one token, or all card numbers of a subject.
+    /// Delete the card number of one token, or all card numbers of a subject (cardholder).
     Delete(Delete),
     /// Tokenize the card numbers in a CSV or NDJSON file.
     ///
@@ -39,7 +42,7 @@ pub enum Token {
     Import(tally_card_import::Import),
 }
 
-/// What all have.
+/// The options that the commands for individual card tokens share.
 #[derive(Debug, clap::Args)]
 pub struct Common {
     /// The name of the token domain.
@@ -82,7 +85,7 @@ pub struct Reveal {
     form: FormArg,
 }
 
-/// How much is shown; masked, if nothing is said.
+/// The options that select which digits are revealed. The default is `--masked`.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 struct FormArg {
@@ -280,10 +283,10 @@ fn card_on_stdin() -> anyhow::Result<SecretBytes> {
         return Err(UsageError("give the card number on standard input".into()).into());
     }
     // ASCII is sent as typed, because a retry must have identical content. Other text is reduced to its digits, because
-    // nodes of the last release read only ASCII.
+    // nodes of older versions read only ASCII.
     match Pan::parse(card.as_bytes()) {
         Ok(pan) if !card.is_ascii() => Ok(SecretBytes::new(pan.expose().to_vec())),
-        // Nodes of the last release would store a trailing verification code as part of the PAN.
+        // Nodes of older versions would store a trailing verification code as part of the PAN.
         Err(why @ BadPan::TrailingData) => Err(UsageError(format!("standard input: {why}")).into()),
         _ => Ok(SecretBytes::new(card.as_bytes().to_vec())),
     }

@@ -1,6 +1,9 @@
 //! Rehearses a full recovery with a throwaway 2-of-3 key. The key is generated, backed up to the real recovery key and
 //! discarded. It is then restored from two files and reshared. Finally, a restored party signs together with the party
 //! whose backup was never decrypted.
+//!
+//! This test key is called the canary. All three parties run in this process, each as a protocol state machine. The
+//! dealers of the reshare are the two restored parties. A bare share is the secret scalar alone, as a backup holds it.
 
 use crate::{check, now};
 use anyhow::{Context as _, ensure};
@@ -73,7 +76,7 @@ fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyho
     Ok(record)
 }
 
-/// Signs with the last two parties, and verifies under the key as it was before the loss.
+/// Signs with the last two parties, and verifies under the key that was originally generated.
 fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyhow::Result<()> {
     let signers = SignerSet::new(record.threshold, &record.threshold.parties().skip(1).collect::<Vec<_>>())?;
     let share = |me| shares.get(&me).map(|output| &output.share).context("a party has no share");

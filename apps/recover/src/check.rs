@@ -1,4 +1,8 @@
 //! Decrypts backups and checks their contents. All commands share this code.
+//!
+//! Each backup file has a label: an unencrypted header with its kind, node, key name and version. A share is backed up
+//! in two files: `Kind::Share` holds the encrypted secret, and `Kind::Certificate` holds the quorum certificate over
+//! the key record. A `Decryptor` gives access to the private half of the recovery key.
 
 use crate::custody::Custody;
 use anyhow::{Context as _, ensure};
@@ -8,7 +12,7 @@ use tally_medium::BackupDir;
 use tally_mpc::BareShare;
 use tally_recovery::{Backup, Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
 
-/// Decrypts a share, and checks it against the public share in its record.
+/// Decrypts a share, and checks it against the public share in its key record.
 pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareShare, RecoveryError> {
     let (record, scalar, node) = (share::record(backup)?, backup.open(decryptor)?, &backup.label.node);
     let bare_share = record.party(node).and_then(|party| BareShare::new(&record, party, &scalar).ok());

@@ -69,7 +69,7 @@ impl Decryptor for HsmRecoveryKey {
 }
 
 impl Custody {
-    /// The file of the recovery key with this id.
+    /// Loads the public file of the recovery key with this ID, from `--recovery-key` or else from the backup directory.
     pub fn key(&self, id: Digest, backup_dir: &BackupDir) -> anyhow::Result<RecoveryKey> {
         let given = self.recovery_key.iter().map(|file| tally_medium::read_key(file)).collect::<Result<Vec<_>, _>>()?;
         let key = given.into_iter().find(|key| key.id() == id).map_or_else(|| backup_dir.recovery_key(id), Ok);
@@ -78,7 +78,7 @@ impl Custody {
         Ok(key)
     }
 
-    /// The private half of one node's key.
+    /// Returns the private half of one node's recovery key.
     pub fn unlock_key(&self, node: &NodeName, key: &RecoveryKey) -> anyhow::Result<Box<dyn Decryptor>> {
         self.unlock_keys(&[(node.clone(), key.clone())])?.pop().context("no recovery key was unlocked")
     }

@@ -1,5 +1,9 @@
 //! `drill`: rehearses a recovery with one node's real files. It takes only one backup directory, so that no machine
 //! holds two shares of a real key.
+//!
+//! The drill decrypts and checks each file, and then restores and signs with temporary test keys (canaries). It records
+//! the result in a receipt in the backup directory, which the node reads. The receipt's `proven` field lists the
+//! digests of the files that passed.
 
 use crate::custody::Custody;
 use crate::hsm_backups::HsmBackups;
@@ -19,7 +23,8 @@ use tally_recovery::{Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
 pub struct Drill {
     /// One node's backup directory, or a copy of it.
     ///
-    /// The drill does not change any backup. It writes its receipt, drill.json, to this directory.
+    /// The drill does not change any backup. It writes its result to drill.json in this directory, where the node reads
+    /// it.
     backup_dir: PathBuf,
     #[command(flatten)]
     custody: Custody,
@@ -37,7 +42,8 @@ struct Report {
     lines: Vec<String>,
     checks: Vec<Value>,
     faults: usize,
-    /// The number of faults that only report an HSM key with copies under a former recovery key.
+    /// How many of the `faults` are HSM keys that are still encrypted to a previous recovery key. These faults do not
+    /// affect the backups of shares.
     former_key_faults: usize,
     verified: BTreeSet<String>,
 }
@@ -142,7 +148,7 @@ impl Drill {
     }
 }
 
-/// Checks each file, and that each live key has a share of its latest epoch among them.
+/// Checks each file, and checks that the node's share of the latest epoch is present for each key that is not retired.
 fn check_files(
     backup_dir: &BackupDir,
     owner: &Label,

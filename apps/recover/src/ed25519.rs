@@ -1,5 +1,6 @@
-//! `sign`: Ed25519 from a bare scalar. RFC 8032 hashes a seed into the scalar; a threshold key never had one, and
-//! wallets import only seeds. The signatures are ordinary ones.
+//! `sign`: signs with an exported Ed25519 key, which is a secret scalar. RFC 8032 derives the scalar from a seed, and
+//! wallets import only seeds. A threshold key has no seed, so it needs this command. The result is a standard Ed25519
+//! signature.
 
 use crate::output::CommandOutput;
 use anyhow::{Context as _, ensure};
@@ -55,7 +56,7 @@ impl Sign {
             let mut value = Zeroizing::new([0; 32]);
             let digits = text.split(['\n', '\r']).find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'));
             let read = digits.and_then(|digits| hex::decode_to_slice(digits.trim(), &mut *value).ok());
-            read.map(|()| value).with_context(|| format!("it has no line `{name}` with 64 hex digits"))
+            read.map(|()| value).with_context(|| format!("the key file has no line `{name}` with 64 hex digits"))
         };
         let (root, chain_code) = (first_field("scalar")?, Digest(*first_field("chain-code")?));
         let matches_public_key =

@@ -1,4 +1,5 @@
-//! `export`: combines t shares into the private key. No other code in this project does that.
+//! `export`: combines t shares, where t is the key's threshold, into the private key. No other code in this project
+//! does that.
 
 use crate::custody::Custody;
 use crate::output::{CommandOutput, check_new, folder_of};
@@ -36,7 +37,7 @@ pub struct Export {
     custody: Custody,
 }
 
-/// The backups of one key record: each node's newest, with its backup directory.
+/// The share backups of one key in one epoch: each node's newest file, and the directory that contains it.
 struct ShareSet {
     record: KeyRecord,
     shares: BTreeMap<NodeName, (Backup, BackupDir)>,

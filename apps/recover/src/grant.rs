@@ -1,4 +1,7 @@
 //! `grant`: lets one new machine decrypt the files of one backup directory.
+//!
+//! The new machine's restore request is a public key. The grant is a file, encrypted to that public key, which unlocks
+//! the individual backup files. It does not contain the private half of the recovery key.
 
 use crate::custody::Custody;
 use crate::output::{CommandOutput, check_new, error_text, progress};
@@ -47,7 +50,7 @@ impl Grant {
             check::latest_records(&backup_dir, Kind::Certificate)?,
             check::latest_records(&backup_dir, Kind::Retirement)?,
         );
-        // The new machine gets no share that the old one had erased.
+        // The new machine gets no share of an earlier epoch or of a retired key.
         let is_obsolete = |backup: &Backup| {
             share::record(backup).is_ok_and(|record| {
                 let later = certified.get(&record.public_key).is_some_and(|latest| latest.epoch > record.epoch);

@@ -1,4 +1,8 @@
 //! Checks the backups of KEKs, token domains and HSM keys as a restore would read them, starting from the manifests.
+//!
+//! A manifest is a file, signed by the machine that wrote the backups, which lists the digest of each key's file. That
+//! file holds the key's image: its record and its encrypted key material. A token domain's image also lists its pages,
+//! which are files of encrypted cards.
 
 mod keys;
 
@@ -14,7 +18,8 @@ pub struct HsmBackups<'a> {
     backup_dir: &'a BackupDir,
     decryptor: &'a dyn Decryptor,
     files: BTreeMap<Digest, String>,
-    /// For each key its file in the newest manifest that has it, with that manifest's signer and time.
+    /// For each key: the digest of its file according to the newest manifest that lists the key, the machine that
+    /// signed that manifest, and the manifest's creation time.
     keys: BTreeMap<KeyName, (Digest, Machine, UnixMillis)>,
     /// The keys that a file or a manifest names.
     pub names: BTreeSet<KeyName>,
@@ -54,7 +59,8 @@ impl<'a> HsmBackups<'a> {
         }
         let mut names: BTreeSet<_> = keys.keys().cloned().collect();
         for (name, label, created_at) in labels {
-            // A later machine has left this file and no manifest. A restore would not fall back to an earlier one.
+            // If a replacement machine wrote this file but no manifest, the key counts as having no manifest. A restore
+            // would not fall back to the previous machine's manifest.
             let is_later = keys.get(&name).is_some_and(|(_, _, signed)| created_at > *signed);
             if is_later && !manifests.iter().any(|(machine, _)| machine.matches_label(&label)) {
                 keys.remove(&name);

@@ -1,4 +1,5 @@
-//! `keygen` and `check-share`: the ceremony for one node's recovery key.
+//! `keygen` and `check-share`: generate one node's recovery key (the key ceremony), and check a custodian's recovery
+//! share.
 
 use crate::custody::{HsmArgs, HsmRecoveryKey, prompt_for_share, read_recovery_share};
 use crate::output::{CommandOutput, check_new, progress};
@@ -44,7 +45,8 @@ pub struct Keygen {
 }
 
 impl Keygen {
-    /// Runs the ceremony. The key's file is written last, so that no node can use a key whose ceremony was interrupted.
+    /// Runs the ceremony. The key's public file is written last, so that no node can use a key whose ceremony was
+    /// interrupted.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let files: BTreeSet<_> = self.recovery_share.iter().chain([&self.out]).collect();
         ensure!(

@@ -51,7 +51,7 @@ enum Command {
     /// The drill decrypts and checks every file. It also backs up temporary test keys (canaries), restores their shares
     /// and signs with them.
     Drill(drill::Drill),
-    /// Create a grant that lets one new machine decrypt a node's backups with `tallyd --restore`.
+    /// Create a grant: a file that lets one new machine decrypt a node's backups with `tallyd --restore`.
     Grant(grant::Grant),
     /// Reconstruct a private key from the backups of its shares, for use in another wallet.
     ///
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> anyhow::Result<CommandOutput> {
-    // A core dump would hold keys, and a debugger of the same user could read them (S-3.1).
+    // A core dump would hold keys, and a debugger run by the same user could read them (requirement S-3.1).
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("cannot disable core dumps")?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot prevent debuggers from attaching")?;
     match command {

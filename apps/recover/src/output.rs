@@ -57,7 +57,8 @@ pub fn progress(line: &str) {
     }
 }
 
-/// Refuses a file that could not be written, before custodians have typed anything.
+/// Fails if the output file exists or its directory does not. Call this before custodians type their recovery shares,
+/// so that they do not have to type them twice.
 pub fn check_new(path: &Path) -> anyhow::Result<()> {
     ensure!(path.symlink_metadata().is_err(), "{} already exists and will not be overwritten", path.display());
     ensure!(folder_of(path).is_dir(), "there is no directory {}: create it first", folder_of(path).display());

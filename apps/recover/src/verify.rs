@@ -64,7 +64,8 @@ impl Verify {
     }
 }
 
-/// Whether the backup directory has the record's quorum certificate. Fails if it has one for a later epoch.
+/// Whether the backup directory has the quorum certificate for this key record. Fails if the directory has a
+/// certificate for a later epoch of the key, because the share is then obsolete.
 fn is_certified(record: &KeyRecord, backup_dir: &BackupDir) -> anyhow::Result<bool> {
     match check::latest_records(backup_dir, Kind::Certificate)?.remove(&record.public_key) {
         Some(latest) if latest.epoch > record.epoch => {

@@ -40,7 +40,8 @@ impl Text {
         self.line(name, &Zeroizing::new(hex::encode(value)));
     }
 
-    /// An output with no scripts (BIP-386), at steps such as `/0/7` below an extended key.
+    /// Appends the descriptor of a Taproot output with no script tree (BIP-386). `steps` is the derivation path below
+    /// `xprv`, such as `/0/7`.
     fn descriptor(&mut self, name: &str, xprv: &str, steps: &str) -> anyhow::Result<()> {
         let body = Zeroizing::new(["tr(", xprv, steps, ")"].concat());
         let checksum = checksum(&body).context("a wallet descriptor contains an invalid character")?;
@@ -49,7 +50,7 @@ impl Text {
     }
 }
 
-/// The file of an exported key: the root, then each of `paths`.
+/// Formats the file of an exported key, with one section for the root key and one for each child in `paths`.
 pub fn file(
     record: &KeyRecord,
     scalar: &SecretBytes,

@@ -13,7 +13,7 @@ pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// Excel, "Number precision").
 const SPREADSHEET_DIGITS: usize = 15;
 
-/// From here on a double does not hold every whole number (IEEE 754): 2^53.
+/// An IEEE 754 double represents every integer below this value exactly. Larger integers may be rounded.
 const EXACT_BELOW: u64 = 1 << 53;
 
 /// The minimum number of digits for a mostly numeric cell to count as an intended card number. It is two fewer than in
@@ -31,7 +31,7 @@ const THOUSANDS_MIN: usize = 3;
 
 /// A cell in the column of card numbers.
 pub enum PanCell {
-    /// A valid card number. Only its digits are sent, which nodes of every release accept.
+    /// A valid card number. Only its digits are sent, which nodes of every version accept.
     Card(Pan),
     /// A program treated the number as a numeric value, and digits were lost.
     Truncated,
@@ -167,7 +167,7 @@ fn plain_number(text: &str) -> PanCell {
     }
 }
 
-/// Strips the separators from text that is otherwise all digits. Nodes of the last release accept fewer separator
+/// Strips the separators from text that is otherwise all digits. Nodes of older versions accept fewer separator
 /// characters.
 fn strip_separators(text: &str) -> SecretBytes {
     let is_number = text.chars().all(|c| c.is_ascii_digit() || is_separator(c));
@@ -220,7 +220,7 @@ pub fn looks_truncated(text: &str) -> bool {
 }
 
 /// Returns whether a number with a valid check digit could still be truncated. If several digits are lost, the check
-/// passes by chance one time in ten. If one digit is lost, it never passes.
+/// passes by chance one time in ten. If only the last digit is changed, the check never passes.
 pub fn may_be_truncated(pan: &Pan) -> bool {
     usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(looks_truncated)
 }

@@ -1,4 +1,7 @@
 //! The options that select columns, and error messages about columns that suggest the right option.
+//!
+//! A column's role says what it contains: card numbers, subjects (cardholder identifiers), or data that is skipped or
+//! refused. In an NDJSON file, the members of each JSON object take the place of columns.
 
 use super::names::{self, Role, normalized};
 use tally_cli_support::output::UsageError;
@@ -6,7 +9,7 @@ use tally_cli_support::output::UsageError;
 /// The maximum length of a name that a message echoes.
 const ECHO_MAX_CHARS: usize = 40;
 
-/// The columns that the user has named, by heading or, from 1, by place.
+/// The columns that the user has named, by heading or by position (counted from 1).
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ColumnOptions {
     /// The column with the card numbers, as a heading or a position counted from 1.
@@ -32,7 +35,8 @@ impl ColumnOptions {
         number.chain(subject).chain(self.ignore_column.iter().map(|name| ("ignore", name.as_str())))
     }
 
-    /// The role of a column or member with that name. No option overrides the role of a secret.
+    /// The role of a column or member with that name. A column named like a verification code, PIN or track data is
+    /// always `Role::Secret`, whatever the options say.
     pub fn role(&self, name: &str, index: Option<usize>) -> Role {
         let detected = names::role(name);
         let is = |selector: &String| {
@@ -93,7 +97,7 @@ pub fn in_line(number: u64, UsageError(why): UsageError) -> UsageError {
 }
 
 /// Builds the error for headings with no recognized card number column. `holder` is the column that appears to contain
-/// them.
+/// card numbers.
 pub fn no_pan_column_error(holder: Option<(&str, Option<usize>)>) -> UsageError {
     let advice = match holder {
         Some((name, index)) => {

@@ -1,5 +1,5 @@
-//! Checks whether the token domain stores subjects. A dry run queries the domain, while an import finds out from the
-//! first responses.
+//! Checks whether the token domain stores subjects (cardholder identifiers). A dry run queries the domain, while an
+//! import finds out from the first responses.
 
 use super::columns::option;
 use super::rows::RowParser;

@@ -29,7 +29,7 @@ pub struct Layout {
     pub separator: Option<char>,
     /// The columns, from left to right.
     pub columns: Vec<Column>,
-    /// The first line of the table.
+    /// The number of the table's first line after any headings.
     pub first: u64,
     /// Whether the second column is assumed to hold customer numbers only because of its position.
     pub by_position: bool,
@@ -236,8 +236,8 @@ impl<'a> HeaderScanner<'a> {
         Self { options, separator: None, above: None }
     }
 
-    /// Examines the next line, and returns the layout once it is known. The line is part of the table if its number is
-    /// `first`.
+    /// Examines the next line, and returns the layout once it is known. The line is part of the table if the returned
+    /// layout starts at it, and not at the next line.
     ///
     /// # Errors
     /// [`UsageError`], with the line number, if the columns are ambiguous.

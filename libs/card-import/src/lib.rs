@@ -1,9 +1,9 @@
 //! `tally token import`: tokenizes a file of card numbers in two passes. The first pass ([`mod@survey`]) identifies the
 //! columns and sends nothing. The second sends the file line by line.
 //!
-//! Results go to the output file, whose last line shows where to resume. The node also records its progress. For each
-//! message, rejected lines are written first. Anything missing after a crash therefore comes after the output's last
-//! line, and is sent again.
+//! Results go to the output file, whose last line shows where to resume. The node also records its progress. Cards are
+//! sent in stream messages of many rows. For each message, the rejected lines are written before the card tokens.
+//! Anything missing after a crash therefore comes after the output's last line, and is sent again.
 //!
 //! Does: parses CSV and NDJSON files, and streams their cards to a node.
 //!
@@ -43,7 +43,8 @@ use tally_domain::{KeyName, Reason, RequestId, SecretBytes};
 use tally_tokenization::Call;
 use tally_tokenization::call::{Import as Source, ROWS_MAX};
 
-/// The maximum number of messages in flight: one at the HSM, one at the disk and one on the network.
+/// The maximum number of messages in flight: enough to keep the node's HSM, its disk and the network busy at the same
+/// time.
 const IN_FLIGHT_MAX: usize = 3;
 
 /// `tally token import`

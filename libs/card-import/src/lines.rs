@@ -94,7 +94,7 @@ fn unsupported_format(start: &[u8]) -> Option<String> {
         }
         [0x1f, 0x8b, ..] => "the file is compressed: unpack it with gunzip",
         [b'%', b'P', b'D', b'F', ..] => "the file is a PDF: export the cards as CSV",
-        // ASCII in UTF-16 without its mark.
+        // ASCII text encoded as UTF-16 without a byte-order mark.
         [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..] => return Some(NotText::MissingBom.to_string()),
         _ => return None,
     };

@@ -1,4 +1,4 @@
-//! The column headings that are common in exports.
+//! Recognizes the column headings that are common in exported card files, and maps each to the column's role.
 
 /// The kind of content in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,8 @@ const SECRET_PARTS: &str = "\
     codicedisicurezza codicesicurezza beveiligingscode sikkerhedskode sikkerhetskode sakerhetskod turvakoodi \
     kodbezpieczenstwa bezpecnostnikod guvenlikkodu кодбезопасности 安全码 セキュリティコード 보안코드";
 
-/// Words showing that a column holds the result of a check on such data, which may be stored.
+/// Words showing that a column holds only the result of a check, such as `cvv_result`. Unlike the code itself, the
+/// result may be stored.
 const OUTCOMES: &str = "\
     check checked result status response match matched provided present indicator";
 

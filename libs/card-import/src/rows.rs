@@ -51,7 +51,8 @@ pub enum LineError {
          --subject-column, and skip the other with --ignore-column"
     )]
     DuplicateMember,
-    /// A line with digits above a table without headings. It could be a damaged card.
+    /// The line has digits, and precedes a table that has no headings. It is reported instead of skipped, because it
+    /// could be a mistyped card number.
     #[error("there is no card number in the line")]
     NoCard,
     /// A quote is unmatched.
@@ -120,11 +121,11 @@ fn ordinal(place: usize) -> String {
     words.get(place).map_or_else(|| format!("{}th", place + 1), |word| (*word).to_owned())
 }
 
-/// How a file is read.
+/// Parses lines with the settings that the first pass over the file has determined.
 pub struct RowParser {
     /// The user's column options.
     pub options: ColumnOptions,
-    /// The table, if there is one.
+    /// The table's columns. `None` if no table has been found, as in an NDJSON file.
     pub layout: Option<Layout>,
     /// The first line with a JSON object, if there is one.
     pub objects: Option<u64>,

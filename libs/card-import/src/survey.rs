@@ -14,7 +14,8 @@ use tally_domain::Digest;
 use tally_tokenization::pan::{Form, RevealedPan};
 
 /// An unnamed second column is refused if it has fewer than one plausible customer number per this many suspicious
-/// cells. This allows for typos in a column of other data.
+/// cells. A cell is suspicious if it looks like a verification code, expiry date or card brand. With this ratio, a few
+/// typos do not make such a column pass as customer numbers.
 const SUSPICIOUS_RATIO: u64 = 20;
 
 /// The number of significant digits that spreadsheets keep.
@@ -64,8 +65,8 @@ pub struct LineStats {
     cell_kinds: CellKindCounts,
     /// Lines whose subject is a placeholder such as `NULL`.
     placeholders: AffectedLines,
-    /// Subjects that look truncated, the count of all subjects long enough to be, and whether one truncation is
-    /// certain.
+    /// The lines whose subject looks truncated by a spreadsheet. The next two fields count the subjects that are long
+    /// enough to be truncated, and record whether at least one was certainly truncated.
     truncated_subjects: AffectedLines,
     long_subjects: u64,
     is_certain: bool,

@@ -174,7 +174,7 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submissi
     }
     match last {
         Some(last) => Ok(Submission { last, accepted_by, failures }),
-        None => Err(failures.into_iter().next().map_or_else(|| anyhow::anyhow!("no endpoint"), |(_, e)| e.into())),
+        None => Err(failures.into_iter().next().map_or_else(|| anyhow::anyhow!("the profile has no endpoint"), |(_, e)| e.into())),
     }
 }
 

@@ -1,4 +1,7 @@
 //! `tally audit`: exports the nodes' audit logs and verifies them offline.
+//!
+//! In a report, a permit is a policy decision that allowed a request, and a release is the sending of a partial
+//! signature. A finding is a fault that makes verification fail.
 
 mod chain;
 pub mod export;
@@ -60,7 +63,7 @@ pub enum Audit {
         verbose: bool,
         /// Check that a node's log once had this root hash.
         ///
-        /// Copy the value exactly as a report prints it. ENTRIES is the number of audit log entries.
+        /// Copy the value exactly as `tally report` prints it. ENTRIES is the number of audit log entries.
         #[arg(long, value_name = "NODE:ENTRIES:ROOT")]
         root: Option<String>,
     },
@@ -170,7 +173,7 @@ pub fn verify(
     Ok(Err(damaged.into_iter().chain(found.map(ToString::to_string)).collect()))
 }
 
-/// `3 permits, 1 refusal ...` of one log.
+/// Formats the totals of one log, such as `5 entries, 3 intents, 2 permits`.
 pub fn counts(report: &Report) -> String {
     let pending_count = pending_count(report);
     format!(

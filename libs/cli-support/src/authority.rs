@@ -19,7 +19,8 @@ pub const CERT: &str = "ca.pem";
 /// The CA's private key file, in its directory.
 pub const KEY: &str = "ca.key";
 
-/// Ten years: changing the authority means touching every node and client. No certificate lasts longer.
+/// The maximum validity of any certificate: ten years. It is long because replacing the CA requires a change on every
+/// node and client.
 pub const DAYS_MAX: u32 = 3_653;
 
 /// Certificates are backdated by this much, for machines whose clocks are behind that of an offline CA.
@@ -29,7 +30,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// Whom a certificate is for.
 pub enum Subject {
-    /// A node, and the names and addresses that it is called at.
+    /// A node, and the host names and IP addresses at which it is reached.
     Node(NodeName, Vec<String>),
     /// A client.
     Client(ClientId),
@@ -43,7 +44,7 @@ pub struct Authority {
 }
 
 impl Subject {
-    /// The one URI of its certificate.
+    /// Returns the SPIFFE ID, which is the only URI in the subject's certificate.
     pub fn uri(&self, cluster: &ClusterId) -> String {
         match self {
             Self::Node(name, _) => format!("spiffe://{cluster}/node/{name}"),
@@ -51,7 +52,8 @@ impl Subject {
         }
     }
 
-    /// Names and usages, for a request or a certificate. A node serves and calls; a client only calls.
+    /// Returns the names and key usages for a certificate or its signing request. A node is both a TLS server and a TLS
+    /// client, while a client is only a TLS client.
     pub fn params(&self, cluster: &ClusterId) -> anyhow::Result<CertificateParams> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         let (name, hosts, usages) = match self {

@@ -1,5 +1,5 @@
-//! A policy bundle from its directory. Files are made plain UTF-8 here, so that nodes of every version read the same
-//! bytes.
+//! Reads and writes a policy bundle's directory. Text files are converted to plain UTF-8 when they are read, so that
+//! nodes of every version read the same bytes.
 
 pub mod membership;
 pub mod read;
@@ -30,7 +30,7 @@ pub fn load(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Bun
 /// Writes a bundle's files into a directory that has none of them.
 pub fn create(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     for (name, content) in files {
-        // The names may come from a node.
+        // The file names may come from a malicious node, so reject any that would escape the directory.
         let is_below = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
         anyhow::ensure!(is_below, "the bundle has a file outside its directory: {name:?}");
         let path = dir.join(name);

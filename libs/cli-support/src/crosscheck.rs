@@ -1,5 +1,9 @@
 //! Verifies signatures and derives child keys with libraries that no node signs with: libsecp256k1 and AWS-LC. The
 //! digest is computed from the request, and never taken from the response.
+//!
+//! Decoding a request yields one job for each signature: a derivation path, and the digest or message to sign. A
+//! response carries its first signature in top-level fields (the main signature), and may also list all signatures. Its
+//! `home` field is set only for an HSM key.
 
 use anyhow::{Context as _, bail, ensure};
 use aws_lc_rs::digest::SHA256;
@@ -15,7 +19,7 @@ use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
 use tally_domain::{ChainFamily, Digest, Intent, PayloadKind, PublicKey, Scheme, WalletFormat};
 
-/// A compressed point of secp256k1; an Ed25519 public key has 32 bytes.
+/// The length of a compressed secp256k1 point. An Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
 
 /// The result of verifying a signature over the intent's content with the public key in the response.
@@ -134,7 +138,7 @@ fn ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Resul
     Ok(())
 }
 
-/// Verifies with libsecp256k1, under the output key.
+/// Verifies with libsecp256k1, under the Taproot output key.
 fn bip340(output_key: &[u8], to_sign: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
     let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = to_sign else {
         bail!("BIP-340 verification requires a digest, but the signed content is not a digest")

@@ -76,7 +76,7 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Makes the names in a file's directory durable.
+/// Syncs a file's directory, so that the creation or renaming of the file survives a crash.
 pub fn sync_parent_dir(path: &Path) -> std::io::Result<()> {
     File::open(parent(path))?.sync_all()
 }

@@ -42,7 +42,7 @@ pub fn parse(file: &[u8]) -> Result<Payload, UsageError> {
     Ok(Payload { chain, bytes, from })
 }
 
-/// Hex on one line or on several.
+/// Decodes hex, which may be wrapped over several lines.
 fn from_hex(text: &str) -> Result<Vec<u8>, UsageError> {
     let digits: String = text.strip_prefix("0x").unwrap_or(text).split_ascii_whitespace().collect();
     if let Some(c) = digits.chars().find(|c| !c.is_ascii_hexdigit()) {
@@ -53,7 +53,7 @@ fn from_hex(text: &str) -> Result<Vec<u8>, UsageError> {
         .map_err(|_| UsageError(format!("the transaction is truncated: it has {} hex digits", digits.len())))
 }
 
-/// Makes sure that the key is the sender that a file names.
+/// Checks that the transaction's `from` address, if it has one, is the address of the signing key at `path`.
 pub async fn check_sender(
     client: &Client,
     key: &KeyName,

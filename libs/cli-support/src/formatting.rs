@@ -15,7 +15,8 @@ pub fn remaining_time(ms: u64) -> String {
     format_duration(ms.div_ceil(1_000).saturating_mul(1_000))
 }
 
-/// Converts accounting units to whole units, exactly. A count of movements or requests is printed as it is.
+/// Formats an integer amount of a velocity limit as an exact decimal: 1500000 with 6 decimals is `1.5`. `decimals` is
+/// `None` for a limit on a count, which is printed unchanged.
 pub fn units(decimals: Option<u8>, units: u128) -> String {
     Amount::from(units).format(decimals.unwrap_or(0))
 }

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::Path;
 use tally_domain::{DerivationPath, Network, RequestId};
 
-/// Largest file to sign: four times what an intent may hold, so that hex of it fits too.
+/// Largest file to sign: four times 64 KiB, so that content of that size also fits when it is hex-encoded.
 pub const INPUT_MAX_BYTES: u64 = 4 * 64 * 1024;
 
 /// The name for `-` in error messages.
@@ -85,15 +85,15 @@ pub fn object_length(text: &str) -> Option<usize> {
 
 /// Reads a request id: 32 hex digits.
 pub fn request_id(text: &str) -> Result<RequestId, String> {
-    RequestId::from_hex(text).ok_or_else(|| "a request id is 32 hex digits, not all zero".into())
+    RequestId::from_hex(text).ok_or_else(|| "a request id is 32 hex digits, and must not be all zeros".into())
 }
 
-/// Reads `m/0/7`.
+/// Parses a derivation path such as `m/0/7`.
 pub fn path(text: &str) -> Result<DerivationPath, String> {
     DerivationPath::parse(text).map_err(|e| e.to_string())
 }
 
-/// Reads a network of Bitcoin or Solana.
+/// Parses the name of a Bitcoin or Solana network.
 pub fn network(text: &str) -> Result<Network, String> {
     Network::parse(text).ok_or_else(|| format!("a network is {}", Network::NAMES))
 }

@@ -29,7 +29,7 @@ pub enum Keyfile {
     },
 }
 
-/// The kinds of keys that sign envelopes.
+/// The signature schemes for intents, approvals and bundles.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum Scheme {
     /// Ed25519.
@@ -89,7 +89,7 @@ pub fn create(path: &Path, scheme: Scheme) -> anyhow::Result<SigningKey> {
         Scheme::P256 => "p256:",
     };
     let line = Zeroizing::new([kind.as_bytes(), digits.as_slice(), b"\n"].concat());
-    // One number in 2^32 is too large for P-256.
+    // About one in 2^32 random values exceeds the order of P-256, and is not a valid private key.
     let key = SigningKey::from_line(&line)
         .context("no key was created because the random number is out of range; run the command again")?;
     disk::create(path, line.as_slice(), Mode::Secret)?;

@@ -72,7 +72,7 @@ impl CommandOutput {
         Self { exit, ..self }
     }
 
-    /// Nothing more to show.
+    /// A result with no output, for a command that has already printed everything.
     pub fn empty(exit: Exit) -> Self {
         Self::with_exit(exit, "", Value::Null)
     }
@@ -116,7 +116,7 @@ impl CommandOutput {
     }
 }
 
-/// The error metadata that is shown first: what to change, then where.
+/// The error metadata that is shown first: the cause of the error, then the policy rule and its condition.
 const LEADING_METADATA: [&str; 5] = ["detail", "opaque", "rule_error", "rule", "condition"];
 
 /// Returns the verdict for an exit code. It distinguishes a policy denial from a failure.
@@ -227,7 +227,7 @@ pub fn report_parse_error(error: &clap::Error) -> ExitCode {
     Printer::new(json).finish(CommandOutput { text, json: document, exit: Exit::Usage, is_error: true })
 }
 
-/// A line of a record: name, then value, aligned.
+/// Formats an indented line with a name and a value, so that the values of consecutive lines are aligned.
 pub fn field(name: &str, value: impl std::fmt::Display) -> String {
     // Untrusted text must not move the cursor or break the line.
     let value: String = value.to_string().chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
@@ -300,7 +300,7 @@ impl Printer {
     }
 }
 
-/// Writes to standard output. A closed pipe, as `head` leaves it, is fine; any other failure is an error.
+/// Writes to standard output. A broken pipe, which `| head` causes, is ignored. Any other failure is an error.
 fn stdout(text: &str) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     match writeln!(out, "{text}").and_then(|()| out.flush()) {

@@ -1,4 +1,4 @@
-//! Files of TLS keys, requests and certificates.
+//! Reads and writes the files of TLS keys, certificate signing requests and certificates.
 
 use crate::disk::{self, Mode};
 use crate::input::{self, INPUT_MAX_BYTES};

@@ -1,4 +1,4 @@
-//! Which profile a command uses.
+//! Locates the profile: the client's configuration file, with the nodes' endpoints and the paths of the client's keys.
 
 use crate::output::UsageError;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub struct ProfileArg {
 }
 
 impl ProfileArg {
-    /// A client with the profile.
+    /// Creates a client from the selected profile.
     pub fn client(&self) -> anyhow::Result<Client> {
         client(self.path()?)
     }
@@ -41,7 +41,7 @@ impl ProfileArg {
     }
 }
 
-/// A client with the profile in a file.
+/// Creates a client from the profile at `path`.
 pub fn client(path: &Path) -> anyhow::Result<Client> {
     let profile = Profile::load(path).map_err(ClientError::from)?;
     Ok(Client::new(profile)?)

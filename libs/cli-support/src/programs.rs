@@ -1,4 +1,4 @@
-//! The other programs of this installation.
+//! Locates and runs the programs that are installed with `tally`, such as `tallyd` and `hsmd`.
 
 use crate::output::UsageError;
 use anyhow::{Context as _, bail};

@@ -13,7 +13,8 @@ use tally_domain::{Backing, DerivationPath, Digest, HsmScheme, PublicKey, Purpos
 pub const ONE_ADDRESS: &str =
     "an HSM key has no child keys and only one address: run `tally key address` without --path";
 
-/// Returns the key's public root, together with the account path.
+/// Returns what is needed to derive the key's addresses: its root public key, its chain code and the derivation path of
+/// the account. A `Wallet` holds no secret.
 pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
     let no_chain = || {
         UsageError(format!(

@@ -1,11 +1,14 @@
 //! Waits for the key rotations of a token domain.
+//!
+//! Shredding is a rotation of all the domain's keys, followed by the destruction of their old versions. `doomed_keys`
+//! counts the keys that the HSM has yet to destroy.
 
 use crate::output::Progress;
 use std::time::{Duration, Instant};
 use tally_client::{Client, DomainInfo};
 use tally_domain::KeyName;
 
-/// Timeout for shredding. A million cards take several minutes.
+/// Timeout for a rotation, including any shredding. A million cards take several minutes.
 const SHRED_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The polling interval for the progress of a rotation.

@@ -1,5 +1,7 @@
 //! `tally bench`: measures throughput and latency against a baseline from the same run. The baseline makes health check
 //! calls over the same connections with the same number of workers.
+//!
+//! JSON output calls the baseline `floor`.
 
 mod load;
 mod payroll;
@@ -107,7 +109,7 @@ impl Sign {
             return Err(UsageError(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
         }
         let load = Load { calls: self.count, ..Load::new(self.seconds, self.concurrency) };
-        // One PSBT for all requests: building it takes a good part of the time that signing does.
+        // One PSBT for all requests: building one per request would add noticeably to the measured time.
         let build = |coins: u8| {
             samples::psbt(&wallet(&key, &DerivationPath::default())?, 0, coins.into(), [1_000; 2], Change::Own)
         };
@@ -131,7 +133,7 @@ impl Sign {
     /// Builds a unique request.
     fn params(&self, number: u64) -> RequestParams {
         if let Some(count) = self.transfers {
-            // With the time in it, no log has the file from an earlier run.
+            // Include the time, so that the file differs from those that earlier runs left in the audit logs.
             let unique = u128::from(tally_cli_support::clock::now().0) << 64 | u128::from(number);
             return RequestParams::sign_payment(self.key.clone(), payroll::file(unique, count).into_bytes());
         }
@@ -141,7 +143,7 @@ impl Sign {
             return RequestParams::sign_raw_list(self.key.clone(), &list.collect::<Vec<_>>());
         }
         if !self.evm {
-            // Text, which is all that some policies permit.
+            // Use printable text, because some policies permit only text messages.
             let mut message = format!("{number:016x}").repeat(usize::from(self.message_bytes).div_ceil(16));
             message.truncate(usize::from(self.message_bytes));
             return RequestParams::sign_message(self.key.clone(), message.into_bytes());

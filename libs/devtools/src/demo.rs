@@ -1,5 +1,5 @@
-//! `tally demo`: the whole tour on a throw-away cluster. Every step says what it expects and fails if that does not
-//! hold.
+//! `tally demo`: demonstrates the features on a temporary cluster, in a sequence of steps called the tour. Each step
+//! checks its own results, and the demo stops at the first failure.
 
 mod approve;
 mod children;
@@ -50,12 +50,12 @@ pub struct Demo {
     store: Store,
 }
 
-/// The kinds of store.
+/// The database engines that the demo's nodes can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Store {
     /// One SQLite file for each node.
     Sqlite,
-    /// One journal for each node, on a PostgreSQL server that the demo starts and stops.
+    /// One database for each node, on a PostgreSQL server that the demo starts and stops.
     Postgres,
 }
 

@@ -24,7 +24,7 @@ const FOLDER: &str = "docs/reference";
 /// Separates a page's introduction from its generated text.
 pub const MARKER: &str = "<!-- `cargo xtask reference` generates the rest of this page. -->\n";
 
-/// Builds the programs as the gate does, and returns their folder.
+/// Builds the programs as `cargo xtask ci` does, and returns their folder.
 pub fn build_programs(root: &Path) -> anyhow::Result<PathBuf> {
     execute(root, linting_cargo().args(BUILD_ALL))?;
     Ok(built_programs(root))

@@ -20,7 +20,7 @@ pub fn check_paths(root: &Path) -> anyhow::Result<Vec<Finding>> {
     for path in documents(root)? {
         let text = fs::read_to_string(root.join(&path)).with_context(|| format!("cannot read {}", path.display()))?;
         for (index, line) in text.lines().enumerate() {
-            // Cut at its backticks, every other piece of a line is code.
+            // After splitting a line at its backticks, every second piece is inline code.
             let names = line.split('`').skip(1).step_by(2).flat_map(alternatives);
             findings.extend(names.filter(|name| is_path(root, name) && !exists(root, name)).map(|name| Finding {
                 path: path.clone(),
@@ -93,7 +93,8 @@ fn is_path(root: &Path, name: &str) -> bool {
     !name.contains(char::is_whitespace) && (below || name.ends_with(".rs"))
 }
 
-/// `a/*.txt` exists if any such file does, and a decision record goes by its number: `docs/adr/0009`.
+/// `a/*.txt` exists if any such file does, and an architecture decision record may be cited by its number alone:
+/// `docs/adr/0009`.
 fn exists(root: &Path, name: &str) -> bool {
     let path = root.join(name);
     let (Some(folder), Some(last)) = (path.parent(), path.file_name().and_then(|last| last.to_str())) else {
@@ -106,7 +107,8 @@ fn exists(root: &Path, name: &str) -> bool {
     path.exists() || siblings.any(|entry| entry.file_name().to_str().is_some_and(is_match))
 }
 
-/// The requirement that `word` begins with: `S-3.4` for `S-3.4.` and, with the marks of names, for `s_3_4_what_holds`.
+/// The requirement that `word` begins with: `S-3.4` for `S-3.4.` and, with the prefix `s_` and the separator `_`, for
+/// the test name `s_3_4_what_holds`.
 fn id(word: &str, prefix: &str, dot: char) -> Option<String> {
     let (chapter, rest) = word.strip_prefix(prefix)?.split_once(dot)?;
     let item: String = rest.chars().take_while(char::is_ascii_digit).collect();

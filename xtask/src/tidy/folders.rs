@@ -1,5 +1,5 @@
-//! Checks that a folder of `apps/node/` uses only the folders below it, so that there are no cycles. Also checks that
-//! only one module writes to the store.
+//! Checks that a folder of `apps/node/` uses only the folders of lower layers (those after it in `ORDER`), so that
+//! there are no cycles. Also checks that only one module writes to the node's database (the store).
 
 use super::Finding;
 use super::lexer::Token;

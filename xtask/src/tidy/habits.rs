@@ -53,7 +53,7 @@ fn ignored_tests(tokens: &[Token]) -> Vec<usize> {
     lines
 }
 
-/// Lines of `comment` with a note to self that names no issue.
+/// Lines of `comment` with a to-do marker that has no issue number.
 fn todos_without_issue(comment: &Comment) -> Vec<usize> {
     let named = |rest: &str| {
         let issue = rest.strip_prefix("(#").and_then(|rest| rest.split_once(')')).map(|(issue, _)| issue);

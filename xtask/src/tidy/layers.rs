@@ -1,4 +1,7 @@
 //! Checks which crates may depend on each other, and which may use certain libraries. Dev-dependencies are exempt.
+//!
+//! Crates are named by their short names, such as `domain` for `tally-domain`. A pure crate uses no I/O, clock or
+//! system randomness. It reaches the outside only through ports, which are traits that other crates implement.
 
 use cargo_metadata::{Dependency, DependencyKind};
 
@@ -216,7 +219,7 @@ fn is_in_family(name: &str, family: &str) -> bool {
     name.strip_prefix(family).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
 }
 
-/// The line that declares `dependency` outside dev-dependencies, or 1 if it is written in a way not foreseen.
+/// The line that declares `dependency` outside dev-dependencies, or 1 if no such line is found.
 fn declaration_line(manifest: &str, dependency: &Dependency) -> usize {
     let name = dependency.rename.as_ref().unwrap_or(&dependency.name);
     let mut in_scope = false;

@@ -2,7 +2,7 @@
 //!
 //! A full parser would not see inside `macro_rules!`, and would lose comments, which some rules are about.
 
-/// A file taken apart.
+/// A source file split into tokens and comments.
 pub struct Lexed {
     /// Code without comments. Literals keep their place but lose their contents.
     pub tokens: Vec<Token>,
@@ -21,13 +21,13 @@ pub struct Token {
 
 /// A line or block comment, documentation included.
 pub struct Comment {
-    /// With its slashes.
+    /// The comment's text, including its delimiters.
     pub text: String,
     /// Where it starts, counted from 1.
     pub line: usize,
 }
 
-/// Takes `source` apart. Whatever is not Rust comes out as punctuation; nothing fails.
+/// Splits `source` into tokens and comments. It never fails: an unrecognized character becomes a punctuation token.
 pub fn lex(source: &str) -> Lexed {
     let mut lexer = Lexer { rest: source, line: 1, out: Lexed { tokens: Vec::new(), comments: Vec::new() } };
     while lexer.step() {}

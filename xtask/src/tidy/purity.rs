@@ -1,4 +1,6 @@
 //! Checks that pure crates use no clock, system randomness or I/O. They take these as arguments.
+//!
+//! An edge crate is any crate that is not in `PURE`, and may therefore perform I/O.
 
 use super::Finding;
 use super::lexer::Token;
@@ -56,7 +58,7 @@ fn impure(tokens: &[Token]) -> Option<String> {
         "std" if IMPURE_MODULES.contains(&next) => Some(format!("std::{next}")),
         "std" if next == "*" => Some("std::*".to_owned()),
         "std" if next == "{" => grouped(tokens.get(4..)?).map(|module| format!("std::{module}")),
-        // Another name for `std` would hide the rest.
+        // An alias for `std` would bypass the checks above.
         "std" if path(1) == "as" => Some("std as".to_owned()),
         _ => None,
     }

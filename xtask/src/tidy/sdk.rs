@@ -1,4 +1,4 @@
-//! Every new public type of the Rust SDK can get more fields or variants without breaking programs.
+//! Checks that every new public type of the Rust SDK can get more fields or variants without breaking programs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,8 @@ use super::Finding;
 use super::lexer::{Token, lex};
 use super::tree::SourceFile;
 
-/// Imports every released type of the SDK. The compiler keeps those types as they are.
+/// A compatibility test that imports every released type of the SDK. Those types are exempt from this check, because
+/// adding `#[non_exhaustive]` would break existing programs.
 const RELEASED: &str = "tests/compat/sdk/types.rs";
 
 /// Re-exports renamed types under their released names.

@@ -1,4 +1,5 @@
-//! Checks that `libs/store/` runs its SQL through `sql.rs`. Any other write would be missing on replicas.
+//! Checks that `libs/store/` runs its SQL through `sql.rs`. That module records writes for the journal from which
+//! replicas update their databases, so they would miss a write that bypasses it.
 
 use std::path::Path;
 

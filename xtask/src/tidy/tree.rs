@@ -27,17 +27,17 @@ pub struct Member {
     pub manifest: PathBuf,
     /// The text of the manifest, to find lines in.
     pub manifest_text: String,
-    /// As declared, inherited features included.
+    /// The declared dependencies, including features inherited from the workspace.
     pub dependencies: Vec<Dependency>,
 }
 
 /// One Rust file.
 pub struct SourceFile {
-    /// The member that it belongs to.
+    /// The short name of the crate that contains the file.
     pub short_name: String,
     /// Relative to the root.
     pub path: PathBuf,
-    /// Relative to the member.
+    /// The path relative to the crate's directory, such as `src/lib.rs`.
     pub inner: PathBuf,
     /// The file's content.
     pub text: String,

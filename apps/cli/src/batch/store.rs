@@ -1,5 +1,5 @@
 //! Stores the signed intents of a batch until all have a result. Rerunning an interrupted command sends the same
-//! requests, so that nothing is signed or counted twice.
+//! requests, so that nothing is signed twice or counted twice against a velocity limit.
 
 use anyhow::Context as _;
 use std::io::Write as _;
@@ -10,7 +10,7 @@ use tally_cli_support::{disk, input};
 use tally_client::{ClientError, Profile, RequestParams, SignedIntent};
 use tally_domain::Digest;
 
-/// Beside the profile, with the intents of single requests.
+/// The directory next to the client's profile. It also holds the intents of single requests.
 const DIR: &str = "intents";
 
 const PREFIX: &str = "batch-";

@@ -44,7 +44,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// A node or a client.
+/// The node or client that owns a TLS key and its certificate.
 pub struct TlsOwner {
     dir: PathBuf,
     pub cluster: ClusterId,
@@ -62,7 +62,7 @@ pub fn read_settings<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
 }
 
 impl TlsOwner {
-    /// Reads a directory.
+    /// Reads the configuration, enrolment file and current certificate in a node's or client's directory.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (cluster, subject, tls) = match (dir.join(CONFIG).exists(), dir.join(PROFILE).exists()) {
             (true, false) => read_settings(&dir.join(CONFIG))
@@ -94,7 +94,7 @@ impl TlsOwner {
         super::host(node.address.rsplit_once(':')?.0).ok()
     }
 
-    /// Adds hosts for a node's next request; a client has none.
+    /// Adds hosts to a node's next certificate signing request. Does nothing for a client.
     pub fn add_hosts(&mut self, more: Vec<String>) {
         let Subject::Node(_, hosts) = &mut self.subject else { return };
         for host in more {

@@ -1,4 +1,5 @@
-//! `tally cert renew`: a request for the next certificate. The key and certificate in use stay as they are.
+//! `tally cert renew`: writes the signing request for the next TLS certificate of a node or client. The key and
+//! certificate in use stay as they are.
 
 use super::holder::{ENROLMENT_FILE, TlsOwner};
 use crate::enrolment::Entry;

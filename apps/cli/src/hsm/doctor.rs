@@ -1,4 +1,7 @@
 //! `tally hsm doctor`: tests an HSM before a node uses it.
+//!
+//! The tests run in `hsmd`, a separate program that loads the PKCS#11 library. Its report includes the capability file,
+//! which tells a node what this HSM supports. A check is `needed` if a node cannot run without that feature.
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -87,7 +90,7 @@ impl Doctor {
         if !output.status.success() {
             bail!("{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr).trim());
         }
-        let what = || format!("{} gave no report", program.display());
+        let what = || format!("{} gave no report that can be parsed; check that it has the same version as tally", program.display());
         let document: Value = serde_json::from_slice(&output.stdout).with_context(what)?;
         let report = Report::deserialize(&document).with_context(what)?;
         if let (Some(out), Some(capability)) = (&self.out, &report.capability) {

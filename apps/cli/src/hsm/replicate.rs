@@ -1,4 +1,7 @@
 //! `tally hsm replicate`: copies KEKs to standby HSMs.
+//!
+//! A standby HSM is a second HSM of the same node. A check value is a short fingerprint of a KEK version, with which
+//! the node confirms that both HSMs hold the same key.
 
 use serde_json::{Value, json};
 use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
@@ -10,14 +13,14 @@ const LIVE_STATES: [&str; 3] = ["enabled", "disabled", "pending-destruction"];
 
 /// Replicate KEKs to the standby HSM of their home node.
 ///
-/// Each version is wrapped under the key that the two HSMs share, and its check values are compared. Versions that the
-/// standby already holds are not changed.
+/// Each version is wrapped under the key that the two HSMs share, and the check values (short fingerprints) of the two
+/// copies are compared. Versions that the standby already holds are not changed.
 ///
 /// New versions are replicated automatically. This command confirms that, and records it in the audit log. Versions
 /// that were created before the node had a standby stay on the primary HSM only.
 ///
-/// Exits with code 0 only if all replicable versions are replicated, and each KEK wraps with a version that is in both
-/// HSMs.
+/// Exits with code 0 only if every version that can be copied is on the standby, and the version that each KEK
+/// currently wraps with is among them.
 #[derive(Debug, clap::Args)]
 pub struct Replicate {
     /// The name of the KEK to replicate. By default, all KEKs are replicated.

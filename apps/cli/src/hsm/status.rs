@@ -1,4 +1,7 @@
 //! `tally hsm status`: prints one block for each HSM.
+//!
+//! A node has a primary HSM, and may have a second one as a standby. The canary is a periodic test signature that shows
+//! that an HSM works. The circuit breaker opens after repeated device failures, and operations then fail immediately.
 
 use crate::node::last_signed;
 use futures_util::future::join_all;

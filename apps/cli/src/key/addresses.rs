@@ -1,4 +1,7 @@
 //! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
+//!
+//! An account is a derivation path below the key, such as m/1. Its receiving addresses are at 0/i below that path, and
+//! its change addresses at 1/i. The bundle's `networks.toml` binds a Bitcoin or Solana key to one network.
 
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
@@ -15,7 +18,7 @@ use tally_domain::{DerivationPath, KeyName, Network, Purpose, Scheme};
 /// The maximum number of addresses per command. Each costs a derivation and a line of output.
 const COUNT_MAX: u32 = 100_000;
 
-/// Chains, by how they write addresses.
+/// The chain whose address format is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Chain {
     /// EVM chains, with the EIP-55 checksum.
@@ -50,7 +53,7 @@ pub struct AddressTypeArg {
     /// The Bitcoin address type.
     ///
     /// An ECDSA key takes p2wpkh (the default), p2sh-p2wpkh or p2pkh. A Taproot key takes p2tr.
-    #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| AddressType::parse(text).ok_or("p2wpkh, p2sh-p2wpkh, p2pkh or p2tr"))]
+    #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| AddressType::parse(text).ok_or("expected p2wpkh, p2sh-p2wpkh, p2pkh or p2tr"))]
     kind: Option<AddressType>,
 }
 
@@ -251,7 +254,8 @@ impl AccountArgs {
         };
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
             return Err(UsageError(
-                "an account path has at most 3 levels: branch and index are the last two of 5".into(),
+                "an account path has at most 3 levels: a derivation path has at most 5, and each address adds 2 \
+                 (branch and index)".into(),
             )
             .into());
         }

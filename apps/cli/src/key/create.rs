@@ -1,4 +1,4 @@
-//! `tally key create`
+//! `tally key create`: creates a threshold key by distributed key generation, or a key in one node's HSM.
 
 use super::show::record;
 use crate::intents::IntentStore;

@@ -82,7 +82,7 @@ impl Csr {
     }
 }
 
-/// The request with the key's signature in it.
+/// Assembles the certificate signing request from its content and the key's signature.
 fn request(info: CertReqInfo, public: &PublicKey, signature: &[u8]) -> anyhow::Result<CertReq> {
     let (oid, parameters, signature) = match public.scheme() {
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => (ECDSA_SHA256, None, ecdsa_der(signature)?),

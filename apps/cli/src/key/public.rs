@@ -6,7 +6,7 @@ use tally_cli_support::public_key::jwk;
 use tally_client::{KeyBacking, KeyInfo};
 use tally_domain::{Reason, Scheme};
 
-/// Forms of a public key.
+/// The formats in which a public key can be exported.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum Format {
     /// A PEM-encoded SubjectPublicKeyInfo.

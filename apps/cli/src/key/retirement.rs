@@ -1,4 +1,6 @@
 //! `tally key retire` and `tally key destroy`.
+//!
+//! A retired key never signs again. Destroying a retired key also erases its shares, or its private key in the HSM.
 
 use crate::intents::IntentStore;
 use crate::policy::simulate_intent;

@@ -1,4 +1,8 @@
 //! `tally key refresh`, `repair` and `reshare`: shows the plan, creates new shares, and switches to them.
+//!
+//! Each command has two phases. The nodes first create and store the shares of the next epoch, while the key still
+//! signs with the old shares. They then switch to the new epoch. The holders are the nodes that have a share, and the
+//! dealers of a repair are the holders that have not lost theirs.
 
 use crate::intents::IntentStore;
 use crate::policy::simulate_intent;
@@ -44,7 +48,7 @@ pub struct Shares {
 pub fn distinct(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, UsageError> {
     let mut all = BTreeSet::new();
     match nodes.into_iter().find(|node| !all.insert(node.clone())) {
-        Some(duplicate) => Err(UsageError(format!("{duplicate} is named twice"))),
+        Some(duplicate) => Err(UsageError(format!("{duplicate} is named twice; list each node once"))),
         None => Ok(all),
     }
 }

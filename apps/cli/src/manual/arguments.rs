@@ -113,7 +113,8 @@ pub fn recorded(name: &str, current: &str) -> Vec<(&'static str, String)> {
     VERSIONS.lines().map(|version| (version, std::fs::read_to_string(path(version)).unwrap())).collect()
 }
 
-/// Fails if a call that was valid in any release is not valid today.
+/// Fails if a command line that was valid in any released version is no longer valid. `name` is the file in
+/// `tests/compat/VERSION/` that describes the released arguments.
 pub fn hold(command: Command, name: &str) {
     let current = describe(command.clone(), &Lines::new());
     for (version, text) in recorded(name, &current.iter().map(|line| format!("{line}\n")).collect::<String>()) {

@@ -1,4 +1,4 @@
-//! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
+//! Warns about TLS certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
 use super::health::NodeResponse;
 use std::collections::BTreeSet;

@@ -12,8 +12,8 @@ use tally_domain::{NodeName, UnixMillis};
 /// An endpoint and its response.
 pub type NodeResponse<'a> = (&'a str, Result<NodeInfo, ClientError>);
 
-/// How long before the active bundle expires to warn. A week is enough to pack the next bundle, collect signatures, and
-/// wait out the longest usual time lock.
+/// How long before the active bundle expires to warn. A week is enough to prepare the next bundle, collect signatures,
+/// and wait out the longest usual time lock.
 const EXPIRY_NEAR_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The remaining validity of a bundle.
@@ -127,7 +127,7 @@ pub fn is_skewed(offset_ms: i64) -> bool {
     offset_ms.unsigned_abs() > ISSUED_AT_TOLERANCE_MS
 }
 
-/// The voters available for velocity limits, according to the node that can use the most of them.
+/// The voters available for velocity limits, according to the signer that reports the fewest unavailable voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoterAvailability {
     quorum: QuorumInfo,
@@ -156,7 +156,8 @@ impl VoterAvailability {
         self.quorum.voters.saturating_sub(u32::try_from(self.missing.len()).unwrap_or(u32::MAX))
     }
 
-    /// Whether requests under a limit can be signed now.
+    /// Whether enough nodes can vote to sign a request that a velocity limit applies to. Always true if the bundle has
+    /// no limits.
     pub fn has_quorum(&self) -> bool {
         !self.quorum.limits || self.present() >= self.quorum.votes
     }

@@ -1,4 +1,8 @@
 //! A node's replicas in `tally node status`.
+//!
+//! The replicas share a journal of the node's writes in PostgreSQL. `head` is the number of the journal's last entry,
+//! and a follower is `behind` by the entries that it has not applied yet. A standby here is a PostgreSQL standby
+//! server.
 
 use tally_cli_support::output::field;
 use tally_client::{FollowerInfo, NodeInfo};

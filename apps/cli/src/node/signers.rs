@@ -1,5 +1,9 @@
 //! Works out which nodes can sign with each key, by combining the status of all responding nodes. Each node is the
 //! authority on its own state. Two nodes can sign together only if each accepts the other.
+//!
+//! A holder is a node that should have a share of the key, and `t` is the key's threshold. A node reports a holder as
+//! `barred` if it does not sign with it, for example because the holder is unreachable (`away`), fenced or banned. A
+//! `Hollow` share was restored from a backup: it can be used to create new shares, but not to sign.
 
 use super::health::NodeResponse;
 use serde_json::{Value, json};
@@ -29,7 +33,7 @@ impl Holder {
     fn describe(&self) -> Option<String> {
         match (self.share, self.unavailable) {
             (Some(share), _) if share.is_lost() => Some(format!("{} {}", self.node, share.words())),
-            // JSON output keeps the released value.
+            // JSON output keeps the string "is away", because scripts written for earlier versions may match it.
             (_, Some("is away")) => Some(format!("{} is unreachable", self.node)),
             (_, Some(unavailable)) => Some(format!("{} {unavailable}", self.node)),
             (None, None) => Some(format!("whether {} has its share is not known", self.node)),

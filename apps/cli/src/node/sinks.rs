@@ -1,4 +1,7 @@
 //! A node's event sinks in `tally node status`.
+//!
+//! A sink is a destination, such as a webhook, to which the node delivers the events of its audit log. Its cursor is
+//! its position in that log, and `behind_leaves` is the number of log entries from that position onward.
 
 use tally_cli_support::output::field;
 use tally_client::{NodeInfo, SinkInfo};

@@ -1,4 +1,7 @@
 //! The progress of a new machine's state sync, for each sync source.
+//!
+//! In the node's status, `learning` is the state sync, `tellers` are its sync sources, and `claims` are the limit
+//! reservations that a source has sent.
 
 use tally_cli_support::output::field;
 use tally_client::{NodeInfo, SyncSourceInfo};

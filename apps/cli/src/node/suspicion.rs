@@ -1,4 +1,8 @@
 //! Signs of peer misbehavior: a node's own bans, bans reported by other nodes, and interrupted checks.
+//!
+//! A node checks its peers' threshold ECDSA messages, and bans a peer whose message fails. A check is interrupted if
+//! the node goes down before it has recorded the result. A malicious peer could cause this to escape a ban, so the node
+//! counts the interruptions for each key and peer (`docs/runbooks/bans.md`).
 
 use tally_cli_support::output::field;
 use tally_client::{InterruptedCheckInfo, NodeInfo};

@@ -1,4 +1,7 @@
 //! A node's workload, the last signature time of each key, and the result of its last reload.
+//!
+//! A reload is the node's rereading of its TLS certificates and event sinks on SIGHUP. The `wanted` number of
+//! presignatures is the target size of a key's pool, based on recent demand.
 
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::field;

@@ -1,10 +1,13 @@
 //! Warnings about likely mistakes in a valid bundle.
+//!
+//! A permit is a Cedar `permit` rule. A quorum in this file is a rule's approval requirement, such as two approvers
+//! from one group. A client's operators are the approvers who run that client; they cannot approve its requests.
 
 use tally_policy::{Bundle, EXAMPLE, Effect, Files, UnsatisfiableQuorum};
 
-/// Returns the warnings for a bundle. A permit gets one if it does not cap the fee, implicitly affects other tenants,
-/// or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended, empty
-/// lists, publicly known approver or admin keys, and a policy that permits nothing.
+/// Returns the warnings for a bundle. A permit gets a warning if it does not cap the fee, implicitly affects other
+/// tenants, or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended,
+/// empty lists, publicly known approver or admin keys, and a policy that permits nothing.
 pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let text = |path: &str| files.get(path).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let policy = text("policy.cedar");

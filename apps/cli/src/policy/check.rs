@@ -1,4 +1,4 @@
-//! `tally policy check`
+//! `tally policy check`: loads a bundle's directory as a node would, summarizes it, and warns about likely mistakes.
 
 use super::advice;
 use serde_json::json;

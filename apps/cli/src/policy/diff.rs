@@ -1,4 +1,6 @@
-//! `tally policy diff`
+//! `tally policy diff`: lists the changes between two bundles, and classifies each as restrictive or permissive.
+//!
+//! Removing a client's right to freeze or veto counts as permissive, because those rights protect the cluster.
 
 use super::nodes;
 use serde_json::{Value, json};

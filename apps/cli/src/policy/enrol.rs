@@ -57,7 +57,7 @@ pub struct Enrol {
     dry_run: bool,
 }
 
-/// The places in `roster.toml` that are changed.
+/// The byte ranges of the values in `roster.toml` that this command edits in place.
 #[derive(Deserialize)]
 struct RosterSpans {
     admins_needed: Option<Spanned<usize>>,
@@ -127,7 +127,7 @@ impl Enrol {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
             roster.cluster == enrolment.cluster,
-            "it is for cluster `{}`, but the roster is for `{}`",
+            "the enrolment file is for cluster `{}`, but the roster is for `{}`",
             enrolment.cluster,
             roster.cluster
         );

@@ -1,4 +1,7 @@
 //! Formats a policy decision on a request, and the request's charges to velocity limits.
+//!
+//! In a charge, `by` holds the values that select the limit bucket, and `stands` is that bucket's usage. The bucket is
+//! `full` if the request exceeds its remaining budget, and `room_at` is the time when enough budget becomes available.
 
 use tally_cli_support::formatting::{remaining_time, units};
 use tally_cli_support::output::field;

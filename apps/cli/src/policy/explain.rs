@@ -1,5 +1,8 @@
 //! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
 //! limit usage at the time, and its current state.
+//!
+//! In a node's explanation, `said` lists the approvals and rejections; one that is `void` does not count. `leaf` is the
+//! index of an audit log entry. `again` is the decision re-evaluated with the bundle and the approvals of that time.
 
 use super::evaluation::{UsageTime, charge, fact_lines, reason_lines};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! `tally policy init`
+//! `tally policy init`: writes the files of the example bundle to a new or empty directory.
 
 use anyhow::Context as _;
 use serde_json::json;

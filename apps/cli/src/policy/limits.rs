@@ -8,7 +8,7 @@ use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BucketInfo, Client, Exit, LimitInfo, LimitsInfo, together};
 use tally_domain::UnixMillis;
 
-/// Asks every endpoint.
+/// Queries every endpoint of the profile, and merges the nodes' reservations for each limit bucket.
 pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let quorum = client.node().await?.quorum;
     let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));

@@ -1,4 +1,7 @@
 //! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
+//!
+//! A proposed bundle is `waiting` during its time lock, and then `ready` until a quorum of nodes has voted to make it
+//! `active`. It never becomes active if it is `vetoed`, or `overtaken` by another successor of the same bundle.
 
 use crate::freeze::delivery_lines;
 use crate::intents::IntentStore;
@@ -29,7 +32,8 @@ pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Comman
     Ok(outcome(&proposed, &before, signed.header().validity.map(|validity| validity.not_after)))
 }
 
-/// Reports the outcome of a proposal. `before` lists the bundles known beforehand. No node votes for it after `until`.
+/// Reports the outcome of a proposal. `before` lists the bundles known beforehand. `until` is the proposed bundle's
+/// expiry time, after which no node votes for it.
 fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMillis>) -> CommandOutput {
     let p = &proposed.proposal;
     let competing = competing(before, p);

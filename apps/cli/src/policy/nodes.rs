@@ -1,4 +1,7 @@
 //! `tally policy nodes`: writes a membership change into a bundle's directory, and lists the steps that it requires.
+//!
+//! A node is a name in the roster. A machine is the installation, with its own identity key, that currently has that
+//! name. Replacing a node gives the name to a new machine.
 
 use super::diff;
 use crate::enrolment::{Enrolment, Entry};
@@ -25,8 +28,8 @@ pub struct Nodes {
     ///
     /// A file with a new name adds a node. A file with a known name and a new identity key replaces that node.
     ///
-    /// A file with the same name and identity key updates the node's address and role. Its TLS key becomes the node's
-    /// second TLS key.
+    /// A file with the same name and identity key updates the node's address and role. If its TLS key is new, the
+    /// roster lists that key as the node's second TLS key, next to the current one.
     #[arg(required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
     cards: Vec<PathBuf>,
     /// Remove this node permanently. May be repeated.
@@ -92,7 +95,7 @@ impl Nodes {
         ))
     }
 
-    /// The nodes of the next roster.
+    /// Returns the nodes of the next roster: the current nodes with the requested changes applied.
     fn nodes(&self, roster: &Roster) -> anyhow::Result<Vec<RosterNode>> {
         let find_node = |name: &NodeName| {
             let all = || roster.nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -121,8 +124,8 @@ impl Nodes {
     }
 }
 
-/// Checks that every node of a rebuilt cluster will be able to vote. A machine that joined later repeats state sync on
-/// an empty store, and its sync sources may no longer exist.
+/// Checks that every node of a rebuilt cluster will be able to vote. A machine that joined later repeats state sync
+/// when it starts with an empty database, and its sync sources may no longer exist.
 fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
     let cannot_sync =
         |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
@@ -145,7 +148,7 @@ fn node_from_enrolment(roster: &Roster, path: &Path) -> anyhow::Result<RosterNod
         return invalid("this is a client's enrolment file; use `tally policy enrol`".into());
     };
     if cluster != roster.cluster {
-        return invalid(format!("it is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
+        return invalid(format!("the enrolment file is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
     }
     let Some(old) = roster.node(&new.name).filter(|old| old.identity == new.identity) else { return Ok(new) };
     let mut node = RosterNode { role: new.role, address: new.address, ..old.clone() };

@@ -3,6 +3,10 @@
 //!
 //! List and group membership is unconstrained, so the proofs hold for any list. Limits are not considered. A simple
 //! count, without the solver, checks that enough approvers are eligible.
+//!
+//! A permit or a forbid is a Cedar rule with that effect. There are three kinds of finding. A rule "can fail" if its
+//! evaluation can raise an error. It "never decides" if removing it changes no decision. It "permits more" if it allows
+//! a request that the old bundle denies, or allows only with more approvals.
 
 mod solver;
 
@@ -18,8 +22,8 @@ use tally_cli_support::output::{CommandOutput, Progress, field};
 use tally_client::Exit;
 use tally_policy::{Bundle, Effect, Quorum, Rule};
 
-/// Facts that no node can produce. They are forbidden on both sides of every comparison, so that counterexamples are
-/// realistic.
+/// Rules that match requests which cannot occur, such as one with a negative amount. These requests are forbidden on
+/// both sides of every comparison, so that counterexamples are realistic.
 const IMPOSSIBLE: &str = r#"
 forbid (principal, action, resource)
 when { context.now.hour < 0 || context.now.hour > 23 || context.now.weekday < 1 || context.now.weekday > 7 };
@@ -103,7 +107,8 @@ fn permit_with_forbids(bundle: &Bundle, permit: &Rule) -> anyhow::Result<PolicyS
     set(bundle.full_rules().iter().filter(|rule| rule.effect == Effect::Forbid || rule.id == permit.id))
 }
 
-/// Returns all forbids, and the permits that need no more approvals than `permit`, except `except`.
+/// Returns all forbids, and the permits that need no more approvals than `permit`. The permit passed as `except` is
+/// left out.
 fn no_stricter_rules(bundle: &Bundle, permit: &Rule, except: Option<&Rule>) -> anyhow::Result<PolicySet> {
     let is_no_stricter = |rule: &&Rule| {
         let permits =

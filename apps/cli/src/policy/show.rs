@@ -1,4 +1,5 @@
-//! `tally policy show`
+//! `tally policy show`: prints a bundle's header, signatures and main files. A bundle that is still a directory has not
+//! been packed by `tally policy sign`, so it has no validity period and no signatures.
 
 use super::{check, diff};
 use serde_json::{Value, json};

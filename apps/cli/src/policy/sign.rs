@@ -1,4 +1,7 @@
 //! `tally policy sign`: several admins sign one bundle, one after the other.
+//!
+//! The first admin packs the bundle, which combines its files with a validity period and the digest of the previous
+//! bundle. Later admins add their signatures to that file.
 
 use super::{diff, show};
 use anyhow::{Context as _, bail};
@@ -87,7 +90,7 @@ impl Sign {
             let (out, dir) = (out.display(), self.dir.display());
             bail!(
                 "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, \
-                 or sign the files that it contains"
+                 or, to add your signature to it, pass the directory and --previous bundle that it was created from"
             );
         }
         Ok(signed)
@@ -110,7 +113,7 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
             .flat_map(|status| &status.peers)
             .filter(|peer| peer.node == *name)
             .find_map(|peer| peer.edition);
-        // A node of the first release is recognized by not reporting its peers' editions.
+        // Version 0.1 supports only edition 1. Such a node is recognized by not reporting its peers' editions.
         let own = || statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
         reported.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
     };

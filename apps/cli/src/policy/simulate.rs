@@ -74,7 +74,7 @@ pub async fn simulate_intent(
     Ok((exit, lines, json!(evaluation)))
 }
 
-/// Encodes a draft for the nodes. A directory is packed without signatures.
+/// Encodes a draft for the nodes. A directory is encoded as a signed bundle that has no signatures.
 fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
     if !path.is_dir() {
         return Ok(read::signed(path)?.to_bytes());

@@ -1,4 +1,7 @@
-//! `tally policy test`
+//! `tally policy test`: runs a bundle's test cases, and reports the thresholds that they do not cover.
+//!
+//! A threshold here is a number in a rule or limit, such as a maximum amount. Each is moved slightly up and down (one
+//! step), and the cases are run again. If all still pass, no case tests that boundary.
 
 use serde_json::json;
 use std::path::Path;

@@ -1,5 +1,8 @@
 //! `tally recovery prune`: the node lists its obsolete backups, and a user with write access to the backup directory
 //! destroys them. As a result, no network call can destroy a backup.
+//!
+//! A backup is old if it has been superseded, for example by the share of a later epoch. `media` holds the backup
+//! directories to prune.
 
 mod hsm_backups;
 
@@ -60,8 +63,8 @@ impl Prune {
                     retained.push(json!({ "file": path, "why": why }));
                     continue;
                 }
-                // The name is a hash of the file's subject, so it also matches a copy made before the file was
-                // rewritten.
+                // The file name is derived from what is backed up and not from the file's bytes, so it also matches a
+                // copy made before the file was rewritten.
                 let backup = backup_dir.read(&old.file)?;
                 let is_match = backup.label.node == *node && backup.file_name() == old.file;
                 ensure!(
@@ -97,8 +100,8 @@ impl Prune {
     }
 }
 
-/// Returns whether this directory has the key's current epoch, or the key is destroyed. The node has checked only its
-/// own backup directory, not the copies.
+/// Returns whether this directory has the backups of the key's current epoch, or the key is destroyed. The node has
+/// checked only its own backup directory, not the copies.
 async fn is_replaced(
     client: &Client,
     reported: &BackupsInfo,

@@ -1,4 +1,7 @@
 //! `tally recovery status`: prints one block for each node.
+//!
+//! A drill is a rehearsal of a recovery, run with `tally recovery drill`. An old backup has been superseded, for
+//! example by the share of a later epoch, but can still be decrypted until it is destroyed.
 
 use futures_util::future::join_all;
 use serde_json::json;

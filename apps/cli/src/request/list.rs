@@ -1,4 +1,5 @@
-//! `tally request list`: the newest requests, or those that a filter finds.
+//! `tally request list`: lists the newest requests, optionally filtered. A node answers searches from an index of its
+//! audit log. `behind` in a response is the number of log entries that are not indexed yet.
 
 use super::{line, to_json};
 use serde_json::{Value, json};
@@ -30,7 +31,7 @@ pub struct List {
     until: Option<UnixMillis>,
     /// List only requests with a payment of this amount or range, such as 2500, 100..500, 1000.. or ..0.05.
     ///
-    /// Amounts are in whole units of the asset, such as ETH rather than wei.
+    /// Amounts are decimal numbers in the asset's main unit, such as ETH rather than wei.
     #[arg(long)]
     amount: Option<String>,
     /// List only requests with this text in a payee's name or address, ignoring case.
@@ -42,7 +43,7 @@ pub struct List {
     /// List only requests in this state.
     ///
     /// `signed` and its synonym `completed` also match `sent`, `final` and `unpaid`. A client reports those three
-    /// states with `tally request outcome`.
+    /// states with `tally request outcome`, where `unpaid` is called `failed`.
     #[arg(long, value_parser = ["asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired", "signed", "completed", "sent", "final", "unpaid"])]
     state: Option<String>,
     /// List only requests for the key with this name.
@@ -143,7 +144,7 @@ impl List {
                 }
                 Ok((response.found, response.next))
             }
-            // Nodes of the first release do not implement search.
+            // Nodes of version 0.1 do not implement search.
             Err(ClientError::Status { code: Code::Unimplemented, .. }) => {
                 let response = client.requests(size, page).await?;
                 Ok((response.requests.into_iter().map(|request| (request, None)).collect(), response.next))

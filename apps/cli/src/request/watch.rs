@@ -1,4 +1,7 @@
 //! `tally request watch`: selects the node to watch, and resumes after it has been unreachable.
+//!
+//! A cursor, such as `node-1/17`, is a position in one node's sequence of request changes. It is valid only at that
+//! node.
 
 use super::{line, to_json};
 use futures_util::future::join_all;

@@ -1,4 +1,5 @@
-//! `tally client init|card`
+//! `tally client init|enrolment`: creates a client's profile and keys, and the enrolment file from which the admins add
+//! the client to the roster.
 
 use super::Address;
 use crate::cert::holder::{PROFILE, ProfileToml, read_settings};

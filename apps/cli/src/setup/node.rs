@@ -1,4 +1,5 @@
-//! `tally node init|card|pin`
+//! `tally node init|enrolment|pin`: creates a node's configuration and keys, writes the enrolment file from which the
+//! admins add the node to the roster, and sets the bundle that it starts with.
 
 use super::Address;
 use crate::cert::holder::{CONFIG, NodeToml, read_settings};
@@ -33,7 +34,7 @@ pub enum Setup {
     Pin(super::pin::Pin),
 }
 
-/// What a card needs beside the node's files.
+/// The arguments that an enrolment file needs in addition to the node's own files.
 #[derive(Debug, clap::Args)]
 pub struct Machine {
     /// The directory of the node's node.toml.
@@ -128,7 +129,8 @@ impl Init {
         }
         let mut env = toml::Table::new();
         for (name, value) in &self.env {
-            // The path is relative to the current directory, but the node would resolve it against its own.
+            // The path is relative to the current directory, but the node would resolve it against a different
+            // directory.
             let is_path = Path::new(value).exists();
             env.insert(name.clone(), if is_path { absolute(Path::new(value))? } else { value.as_str().into() });
         }

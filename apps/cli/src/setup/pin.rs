@@ -1,4 +1,5 @@
-//! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later ones (S-2.4).
+//! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later bundles (requirement S-2.4
+//! in `docs/internals/requirements.md`).
 
 use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
@@ -62,7 +63,7 @@ impl Pin {
             }
         }
         let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", shell_quote(&file)));
-        // With the package, root sets up the node, but the node must not run as root.
+        // With the Debian package, root sets up the node, but the node must not run as root.
         let start = match file.starts_with("/etc/tigertally") {
             true => {
                 "chown -R tally: /var/lib/tigertally && tallyd-admin --check-config && systemctl enable --now tallyd"

@@ -6,7 +6,7 @@ use tally_cli_support::output::UsageError;
 use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
 use tally_domain::{DerivationPath, Digest, text};
 
-/// Parses a hex digest, optionally followed by the Merkle root of its output's scripts.
+/// Parses a hex digest, optionally followed by the Merkle root of a Taproot output's script tree (BIP-341).
 pub(super) fn parse_digest(text: &str) -> Result<RawDigest, String> {
     let invalid = || "a digest is 64 hex digits, or 128 with a Merkle root appended".to_owned();
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);

@@ -23,7 +23,7 @@ const MAGIC: &[u8] = b"psbt\xff";
 /// The JSON members in which wallets and RPC servers return a transaction.
 const MEMBERS: [&str; 6] = ["psbt", "transaction", "serializedTransaction", "base64", "message", "result"];
 
-/// Chat programs and links drop the padding.
+/// A Base64 codec that also accepts missing padding, because chat programs and URLs drop it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -126,7 +126,7 @@ fn parse_solana(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 \
          or hex, of at most 1,232 bytes, with nothing after it";
     let words = words(&file).map_err(|why| format!("{not_found} ({why})"))?;
-    // A title has few words.
+    // The transaction may follow a short title, so try each of the first 32 words as its start.
     let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());
     let mut found = texts.flat_map(|text| {
         [Encoding::Hex, Encoding::Base64, Encoding::Base58].map(|encoding| Some((encoding.read(&text)?, encoding)))

@@ -1,11 +1,12 @@
-//! Reads a payment file to sign. For one that is too large, the error says how many of its transfers fit.
+//! Reads a payment file to sign. The file is ISO 20022 pain.001 XML. If it is too large, the error says how many of its
+//! transfers fit.
 
 use std::path::Path;
 use tally_chains::iso20022::{FILE_MAX_BYTES, TRANSFERS_MAX};
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 
-/// The end of a transfer's start tag and end tag, whatever its prefix.
+/// The end of a transfer's start tag and end tag, whatever its XML namespace prefix.
 const TRANSFER: &str = "CdtTrfTxInf>";
 
 /// Reads the file, stopping once it exceeds the size limit of a request.

@@ -18,7 +18,7 @@ use tally_policy::Bundle;
 /// The age at which a blockhash has certainly expired. Its 150 blocks take 60 to 90 seconds.
 const BLOCKHASH_LIFETIME: Duration = Duration::from_secs(120);
 
-/// What a request for Bitcoin or Solana may add to its file.
+/// The options that supplement the input file of a Bitcoin or Solana request.
 #[derive(Debug, clap::Args)]
 pub struct WalletOptions {
     /// The Bitcoin or Solana network, such as bitcoin-signet or solana-devnet.
@@ -44,7 +44,8 @@ pub struct WalletOptions {
     /// The mint of a Solana token transfer that does not name its mint. May be repeated.
     #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
     mint: Vec<String>,
-    /// With a draft: the network that it binds the key to, if any.
+    /// The key's network in a draft bundle. `None` if no draft is used, and `Some(None)` if the draft does not name the
+    /// key.
     #[arg(skip)]
     #[allow(clippy::option_option, reason = "a draft may not name the key")]
     of_draft: Option<Option<Network>>,
@@ -144,7 +145,7 @@ fn blockhash_note(file: &Path) -> String {
 fn parts(kind: WalletKind, signed: &Signed) -> Vec<(&'static str, String)> {
     let payload = BASE64_STANDARD.encode(&signed.signed_payload);
     let mut parts = match kind {
-        // Lists of requests have no payloads.
+        // Nodes omit the signed payload when they list requests.
         _ if signed.signed_payload.is_empty() => Vec::new(),
         WalletKind::Psbt => vec![("psbt", payload)],
         WalletKind::SolanaTransaction => vec![("transaction", payload)],

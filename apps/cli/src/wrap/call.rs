@@ -1,4 +1,7 @@
-//! `tally wrap generate|wrap|unwrap|rewrap`
+//! `tally wrap generate|wrap|unwrap|rewrap`: encrypts and decrypts data keys and other small secrets with a KEK.
+//!
+//! The encryption context is a set of key-value pairs that is authenticated but not encrypted. A blob is the wrapped
+//! data.
 
 use super::{show, text};
 use crate::intents::IntentStore;
@@ -9,7 +12,7 @@ use tally_cli_support::output::{CommandOutput, Printer, UsageError};
 use tally_client::{BoundPlaintext, Client, RequestParams};
 use tally_domain::{EncryptionContext, KekNumber, KeyName, RequestId, SecretBytes};
 
-/// What all four have.
+/// The arguments that `generate`, `wrap`, `unwrap` and `rewrap` share.
 #[derive(Debug, clap::Args)]
 struct Common {
     /// The name of the key-encryption key (KEK).

@@ -1,4 +1,4 @@
-//! `tally wrap create|rotate|disable|enable|destroy|cancel`
+//! `tally wrap create|rotate|disable|enable|destroy|cancel`: creates KEKs, and manages their numbered versions.
 
 use super::show;
 use crate::intents::IntentStore;
@@ -22,7 +22,7 @@ pub struct Create {
     request: Request,
 }
 
-/// How a request is named and noted.
+/// The options that set a request's ID and its note.
 #[derive(Debug, clap::Args)]
 struct Request {
     /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
@@ -35,7 +35,7 @@ struct Request {
     note: String,
 }
 
-/// A change of a KEK as a whole.
+/// The arguments of a command that applies to a whole KEK.
 #[derive(Debug, clap::Args)]
 pub struct KekArgs {
     /// The name of the key-encryption key (KEK).
@@ -44,7 +44,7 @@ pub struct KekArgs {
     request: Request,
 }
 
-/// A change of one version.
+/// The arguments of a command that applies to one KEK version.
 #[derive(Debug, clap::Args)]
 pub struct VersionArgs {
     /// The name of the key-encryption key (KEK).
@@ -119,7 +119,8 @@ impl Destroy {
             let found: Option<KekVersionInfo> = versions.into_iter().find(|v| v.number == version);
             let found = found.ok_or_else(|| UsageError(format!("{name} has no version {version}")))?;
             if !matches!(found.state.as_str(), "enabled" | "disabled") {
-                return Err(UsageError(format!("version {version} of {name} is {}", found.state)).into());
+                return Err(UsageError(format!("version {version} of {name} is {}; only an enabled or disabled \
+                     version can be scheduled for destruction", found.state)).into());
             }
             return Ok(show::destruction_plan(&name, &found, now().plus(u64::from(after) * 1_000)));
         }
@@ -151,7 +152,7 @@ async fn apply_change(
 /// Reads a version's number.
 pub fn number(text: &str) -> Result<KekNumber, String> {
     match text.parse() {
-        Ok(0) | Err(_) => Err("versions are numbered from 1".into()),
+        Ok(0) | Err(_) => Err("expected a positive integer; KEK versions are numbered from 1".into()),
         Ok(n) => Ok(KekNumber(n)),
     }
 }

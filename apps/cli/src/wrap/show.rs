@@ -1,4 +1,6 @@
 //! Formats KEKs and the results of their operations, as text and as JSON.
+//!
+//! A check value is a short fingerprint of a KEK version's key.
 
 use super::text;
 use serde_json::{Value, json};
@@ -8,7 +10,8 @@ use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SignedIntent, Unwrapped, Wrapped, WrappedBy};
 use tally_domain::{KeyName, UnixMillis};
 
-/// Reports a wrap. The wrapped data is in a file, alone on standard output, or part of the report.
+/// Reports a wrap. If `out` is a file, the report names it. If `out` is `-`, only the wrapped data is printed. Without
+/// `out`, the report includes the wrapped data.
 pub fn wrap_result(
     kek: &KeyName,
     intent: &SignedIntent,
@@ -53,14 +56,14 @@ pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrap_result: &Unwra
     CommandOutput::success(lines.join("\n"), document)
 }
 
-/// A new KEK.
+/// Reports the creation of a KEK.
 pub fn created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
     let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.kek));
     let document = with_verdict(json!(created.kek), intent, &created.rule);
     CommandOutput::success(text, document)
 }
 
-/// A version that was changed or made.
+/// Reports a KEK version that was created or whose state changed.
 pub fn changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> CommandOutput {
     let lines = [
         format!("PERMITTED by rule {}", changed.rule),

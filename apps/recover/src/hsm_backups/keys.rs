@@ -1,4 +1,8 @@
 //! Uses a backup's keys in software as an HSM would, and compares the results with the node's records.
+//!
+//! An image is the backed-up form of a key, domain or card. Each HSM key in it is wrapped by a single-use AES key, the
+//! carrier, which is encrypted to the recovery key. In a token domain, a KEK wraps the data keys, which encrypt the
+//! card numbers. An index key computes each card's fingerprint, an HMAC of its number. A page is one file of cards.
 
 use anyhow::{Context as _, ensure};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -17,7 +21,7 @@ use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
 use tally_tokenization::{DomainSpec, Pan};
 use zeroize::Zeroizing;
 
-/// AAD of a check value (docs/adr/0006).
+/// The AAD for a KEK's check value, which is a short fingerprint of the key (docs/adr/0006).
 const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
 
 /// A blob encrypted by a KEK starts with a version and the KEK's ID, and its plaintext starts with a digest
@@ -141,7 +145,8 @@ fn has_long_iv(iv: &[u8], sealed: &[u8]) -> bool {
     sealed.last_chunk::<16>().is_some_and(|last| last.starts_with(iv))
 }
 
-/// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their check values differ (RFC 5649, 3).
+/// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their integrity check values differ, so only the right one
+/// succeeds (RFC 5649, 3).
 fn unwrap(kek: &SecretBytes, wrapped: &[u8]) -> Option<SecretBytes> {
     let (kek, mut buffer) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
     // RFC 3394, 2: at least two blocks and the check value.

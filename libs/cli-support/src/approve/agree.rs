@@ -1,4 +1,8 @@
 //! Compares the nodes' views of a request before an approver signs it.
+//!
+//! A view is one node's report of the request: the summary text that it decoded, and the digests of the intent and the
+//! bundle. In a view, `signers` is the key's threshold, `owner` is the home node if the key is an HSM key, and `said`
+//! lists the approvals and rejections.
 
 use super::show::summary_lines;
 use crate::output::field;
@@ -9,7 +13,7 @@ use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, Refused};
 use tally_domain::{Reason, RequestId};
 use tally_policy::summary_digest;
 
-/// Lines of a small terminal.
+/// The height of a small terminal, in lines.
 const SCREEN_LINES: usize = 24;
 
 /// The view of a request that all responding nodes share.
@@ -52,7 +56,7 @@ impl AgreedView {
 /// An endpoint and its response.
 type NodeResponse = (String, Result<PendingInfo, ClientError>);
 
-/// Asks every endpoint.
+/// Fetches the request from every endpoint, and fails unless enough nodes respond and their views agree.
 pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<AgreedView> {
     let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
     let clients = (0..endpoints.len()).filter_map(|i| client.only(i));

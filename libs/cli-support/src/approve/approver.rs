@@ -1,4 +1,6 @@
 //! Identifies the approver who owns a key, and finds their earlier decision.
+//!
+//! An initiator is an approver who operates the client that sent the request, and who therefore cannot decide on it.
 
 use super::agree::AgreedView;
 use std::collections::BTreeMap;
@@ -16,8 +18,8 @@ pub enum ApproverStatus {
     AlreadyDecided(Box<ApprovalInfo>),
 }
 
-/// Looks up the key's owner in the nodes' response. Trusting it is safe, because a wrong name only produces an invalid
-/// approval.
+/// Looks up the key's owner in the nodes' response. Trusting that response is safe, because a wrong name only produces
+/// an invalid approval.
 ///
 /// # Errors
 /// `APPROVAL_INITIATOR`, `NOT_AN_APPROVER`, or `ALREADY_APPROVED` if the approver has approved with another of their

@@ -1,4 +1,7 @@
 //! Formats requests that are pending approval.
+//!
+//! A request `needs` one or more approval requirements to be met. Each requirement has alternative paths. A path is a
+//! rule that could permit the request, with the number of approvals still missing from each group.
 
 use crate::clock::now;
 use crate::formatting::{remaining_time, utc};
@@ -124,7 +127,7 @@ pub fn summary_lines(summary: &str) -> Vec<String> {
         };
         let (mut row, mut columns, mut mark) = (String::new(), 0, '>');
         for c in quoted.chars() {
-            // From Hangul on characters may be twice as wide.
+            // Characters from U+1100 (Hangul Jamo) upwards may occupy two terminal columns.
             let width = if c < '\u{1100}' { 1 } else { 2 };
             if columns + width > QUOTED_COLUMNS {
                 lines.push(format!("  |   {mark} {}", std::mem::take(&mut row)));

@@ -7,8 +7,8 @@ use tally_domain::activation::BundleName;
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{Bundle, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
 
-/// Returns the facts that log verification needs and the successors of the first bundle. Both are empty if the first
-/// bundle is an unsigned directory.
+/// Returns two things: each bundle's roster, time lock and kind of change, which log verification needs; and the
+/// verified successors of the first bundle. Both are empty if the first bundle is an unsigned directory.
 pub fn verify_chain(first: &LoadedBundle, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
     if first.signed.is_none() {
         return (Bundles::default(), Vec::new());
@@ -40,7 +40,8 @@ pub fn verify_chain(first: &LoadedBundle, logs: &[ExportedLog]) -> (Bundles, Vec
     (Bundles::from_pinned(first.bundle.digest(), facts), verified.into_values().collect())
 }
 
-/// Whether the change is restrictive under the current rules, or under those of the release that wrote older logs.
+/// Whether the change is restrictive under the current rules, or under those of version 0.1, which may have written the
+/// log.
 fn is_restrictive_change(before: &Bundle, after: &Bundle) -> bool {
     let changes = changes(before, after);
     is_restrictive(&changes) || was_restrictive_in_0_1(&changes)

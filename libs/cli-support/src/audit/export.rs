@@ -1,4 +1,5 @@
-//! `tally audit export`: every node's checkpoint at about one moment, then every log up to it.
+//! `tally audit export`: fetches all nodes' checkpoints concurrently, and then downloads each node's audit log up to
+//! its checkpoint.
 
 use crate::output::{CommandOutput, UsageError, error_chain};
 use anyhow::{Context as _, anyhow};
@@ -21,7 +22,7 @@ pub struct ExportResult {
     outcome: anyhow::Result<u64>,
 }
 
-/// A node that answers, and the end of its log.
+/// A reachable node, and the checkpoint up to which its log is exported.
 struct LogSource {
     client: Client,
     info: NodeInfo,
@@ -36,7 +37,7 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportRes
         return Err(UsageError(format!("{} is not empty; export to a new directory", out.display())).into());
     }
     let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
-    // All checkpoints before any log: the logs are checked against each other, and then end at about the same moment.
+    // Fetch all checkpoints first. The logs are verified against each other, so they should end at about the same time.
     let responses = join_all(endpoints.map(async |(endpoint, one)| (endpoint, fetch_checkpoint(one).await))).await;
     let nodes: Vec<(NodeName, String)> =
         responses.iter().flat_map(|(_, response)| response).flat_map(known_peers).collect();
@@ -71,7 +72,7 @@ fn known_peers(source: &LogSource) -> impl Iterator<Item = (NodeName, String)> {
     source.info.peers.iter().map(|peer| (peer.node.clone(), peer.address.clone()))
 }
 
-/// The node that the others know at an endpoint's address.
+/// Looks up an endpoint's node name in the addresses that the reachable nodes report for their peers.
 fn node_at(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
     let address = endpoint.strip_prefix("https://")?;
     nodes.iter().find(|(_, peer_address)| peer_address == address).map(|(node, _)| node.clone())

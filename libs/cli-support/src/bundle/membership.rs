@@ -12,7 +12,8 @@ const ROSTER: &str = "roster.toml";
 
 const HEADER: &str = "bundle.toml";
 
-/// Returns the bundle's files with a new version and node list.
+/// Returns the bundle's files with a new version and node list. `voting` sets how many malicious and restored nodes the
+/// quorum tolerates. `keys_lost` lists the keys whose loss the admins accept.
 pub fn edit_files(
     mut files: Files,
     version: u64,
@@ -32,7 +33,8 @@ pub fn edit_files(
     Ok(files)
 }
 
-/// Writes the files that [`edit_files`] changes. The version goes first: raising it twice does no harm.
+/// Writes the files that [`edit_files`] changes. `bundle.toml` is written before the roster. If the command is
+/// interrupted between the two, running it again only increases the version a second time, which is harmless.
 pub fn save(dir: &Path, files: &Files) -> anyhow::Result<()> {
     [HEADER, ROSTER].into_iter().try_for_each(|name| disk::replace(&dir.join(name), files.get(name).context(name)?))
 }

@@ -1,4 +1,4 @@
-//! A bundle from a directory, or from the file of a signed one.
+//! Loads a policy bundle from a directory or from a signed bundle file.
 
 use crate::bundle;
 use crate::input;
@@ -6,7 +6,7 @@ use std::path::Path;
 use tally_domain::UnixMillis;
 use tally_policy::{Bundle, Files, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
 
-/// A bundle, its files, and the envelope where it has one.
+/// A bundle with its source files and, if it was read from a signed file, its signatures.
 pub struct LoadedBundle {
     /// The parsed bundle.
     pub bundle: Bundle,

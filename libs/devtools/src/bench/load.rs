@@ -18,7 +18,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// As many calls as there is time for.
+    /// Creates a load that is limited only by time, and not by a number of calls.
     pub fn new(seconds: u64, workers: u16) -> Self {
         Self { workers: workers.into(), time: Duration::from_secs(seconds), calls: None }
     }
@@ -90,7 +90,7 @@ impl Measurement {
         self.latencies.get(rank.saturating_sub(1)).map_or(0.0, |latency| latency.as_secs_f64() * 1_000.0)
     }
 
-    /// All of it as a JSON object.
+    /// Formats the count, rate, latency quantiles and errors as JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "done": self.successes(), "seconds": self.time.as_secs_f64(), "rate": self.rate(),

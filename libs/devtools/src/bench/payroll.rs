@@ -1,6 +1,6 @@
 //! Makes a payroll (pain.001) in which each transfer has its own account, bank and amount.
 
-/// A file of `count` transfers; `number` tells it from every other.
+/// Builds a file of `count` transfers. `number` becomes its message ID, which makes the file unique.
 pub(super) fn file(number: u128, count: u16) -> String {
     let transfers: String = (0..count.into()).map(transfer).collect();
     format!(

@@ -9,10 +9,11 @@ use tally_client::Client;
 /// Stages in the order in which a signature goes through them; other stages come last.
 const ORDER: [&str; 9] = ["admit", "direct", "propose", "hello", "offline", "vote", "quorum", "combine", "record"];
 
-/// The session that signs.
+/// The name under which nodes report the stages of signing sessions.
 const SIGN: &str = "sign";
 
-/// How often each stage was gone through at all nodes together, and how long that took.
+/// The execution count and total duration of each stage, summed over all nodes. The map's key is the stage's position
+/// in `ORDER`, and its name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stages(BTreeMap<(usize, String), (u64, Duration)>);
 

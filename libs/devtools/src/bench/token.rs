@@ -1,4 +1,5 @@
-//! `tally bench token`
+//! `tally bench token`: measures tokenizing and revealing synthetic card numbers. In JSON output, `keeping` and `kept`
+//! refer to tokenization, and `floor` is the baseline of health check calls.
 
 use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! `tally bench wrap`
+//! `tally bench wrap`: measures wrapping with a KEK. In JSON output, `floor` is the baseline of health check calls.
 
 use super::{CONCURRENCY_MAX, Load, measured, ratio_to_baseline, render};
 use serde_json::json;

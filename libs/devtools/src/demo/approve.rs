@@ -54,7 +54,7 @@ pub async fn run(tour: &Tour) -> StepReport {
         let refused = expect_refusal(&node, &other).await?;
         // A witness signs nothing anyway.
         let is_final = [Reason::Rejected, Reason::NotASigner].contains(&refused.reason);
-        ensure!(is_final, "refused for {}", refused.reason.as_str());
+        ensure!(is_final, "the request was refused for an unexpected reason: {}", refused.reason.as_str());
     }
     lines.push("2600 USDC: bob rejects; DENIED REJECTED at every signer, regardless of later approvals".into());
     Ok(lines)
@@ -67,7 +67,7 @@ pub fn approver_key(tour: &Tour, approver: &str) -> PathBuf {
 /// Checks that the request is pending approval, and returns which approvals are missing.
 pub async fn expect_pending(client: &Client, intent: &SignedIntent) -> anyhow::Result<String> {
     let refused = expect_refusal(client, intent).await?;
-    ensure!(refused.reason == Reason::ApprovalsRequired, "refused for {}", refused.reason.as_str());
+    ensure!(refused.reason == Reason::ApprovalsRequired, "the request was refused for an unexpected reason: {}", refused.reason.as_str());
     refused.metadata.get("missing_1").cloned().context("the answer does not say what is missing")
 }
 
@@ -75,7 +75,7 @@ pub async fn expect_refusal(client: &Client, intent: &SignedIntent) -> anyhow::R
     match client.sign(intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
         Err(other) => Err(other).context("expected a refusal"),
-        Ok(_) => bail!("it was signed"),
+        Ok(_) => bail!("the request should have been refused, but it was signed"),
     }
 }
 

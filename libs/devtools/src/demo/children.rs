@@ -1,4 +1,6 @@
 //! Demo step: derived keys, for Ed25519 and for Taproot outputs.
+//!
+//! `fast` and `tap` are the names of the demo's Ed25519 and Taproot threshold keys.
 
 use super::tour::{StepReport, Tour, create};
 use anyhow::{Context as _, ensure};

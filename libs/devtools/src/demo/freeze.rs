@@ -22,7 +22,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
         Err(other) => return Err(other).context("expected FROZEN"),
         Ok(_) => bail!("a frozen key signed"),
     };
-    ensure!(refused.reason == Reason::Frozen, "refused for {}", refused.reason.as_str());
+    ensure!(refused.reason == Reason::Frozen, "expected FROZEN, but the request was refused with {}", refused.reason.as_str());
     ensure!(client.key(&hot.name).await?.state == "frozen", "the key is not shown as frozen");
     let mut lines = vec![format!(
         "{scope} is frozen by {by}, {} other nodes acknowledge it; node-1 responds DENIED {}",
@@ -34,7 +34,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
 
     let lifts = client.with_duplicates(&frozen.freeze).await?;
     let lifted = client.unfreeze(&client.sign_intent(RequestParams::unfreeze(&scope, lifts)?.note("demo"))?).await?;
-    ensure!(lifted.signers >= 2, "{} nodes lifted it", lifted.signers);
+    ensure!(lifted.signers >= 2, "only {} nodes voted to lift the freeze", lifted.signers);
     lines.push(format!("lifted by the votes of {} nodes", lifted.signers));
     let signed = client.sign(&intent).await?;
     lines.extend(sign::verify_permitted(tour, "the same request", &intent, &signed)?);

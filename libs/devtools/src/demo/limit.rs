@@ -41,7 +41,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     }
     ensure!(signed == VENDOR_DAILY_LIMIT, "{signed} USDC were signed, the limit is {VENDOR_DAILY_LIMIT}");
     let (limit, times) = refused.first_key_value().context("nothing was refused")?;
-    ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "refused for {refused:?}");
+    ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "expected only vendor-usdc-day to be exceeded: {refused:?}");
     let mut lines = vec![
         format!(
             "{TRANSFER_COUNT} transfers of {TRANSFER_AMOUNT} USDC through {SIGNERS} leaders concurrently: {signed} \
@@ -77,7 +77,8 @@ async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Re
     bail!("a transfer was neither signed nor refused in {TRIES_MAX} tries")
 }
 
-/// Returns the remaining budget, in whole units, of the limit bucket for `value`.
+/// Returns the remaining budget, in the asset's main unit (such as USDC), of the limit bucket for the payee address
+/// `value`.
 async fn remaining_budget(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
     let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
     let responses = join_all(clients.map(async |one| one.limits().await)).await;

@@ -1,4 +1,7 @@
-//! Demo step: replacing a permanently lost machine. It uses a separate cluster with three signers and no spare voter.
+//! Demo step: replacing a permanently lost machine. It uses a separate cluster with three signers and no witnesses.
+//!
+//! The custodians rehearse the recovery (a drill), and then issue a grant: a file that lets the new machine decrypt the
+//! old machine's backups.
 
 use super::tour::{StepReport, create};
 use super::{sign, token};

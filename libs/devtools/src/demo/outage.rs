@@ -35,7 +35,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
     };
     // The key has a velocity limit, so there are too few signers and too few voters. Either error may come first.
     let too_few = matches!(refused.reason, Reason::Signers | Reason::Voters);
-    ensure!(too_few, "refused for {}", refused.reason.as_str());
+    ensure!(too_few, "expected SIGNERS or VOTERS, but the request was refused with {}", refused.reason.as_str());
     let mut lines = vec![format!(
         "node-2 is stopped too: UNAVAILABLE {} after {:.2} s",
         refused.reason.as_str(),
@@ -91,7 +91,7 @@ async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
                 return Ok(format!("UNAVAILABLE {} for the key `jwt`", refused.reason.as_str()));
             }
             Err(other) => return Err(other).context("expected UNAVAILABLE HSM"),
-            // The module may use its cache for a moment.
+            // The PKCS#11 module may use its cache for a moment.
             Ok(_) => ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the key signs without its HSM"),
         }
         tokio::time::sleep(HSM_POLL_INTERVAL).await;

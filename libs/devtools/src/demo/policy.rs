@@ -60,7 +60,7 @@ async fn expect_denial(client: &Client, params: RequestParams) -> anyhow::Result
             Ok(refused.metadata.get("rule").cloned().unwrap_or_default())
         }
         Err(other) => Err(other).context("expected POLICY_DENIED"),
-        Ok(_) => bail!("it was signed"),
+        Ok(_) => bail!("the request should have been denied, but it was signed"),
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tally_cli_support::output::UsageError;
 use tempfile::TempDir;
 
-/// PostgreSQL refuses to run as root.
+/// The ID of the user and group `nobody`. It is used if the demo runs as root, which PostgreSQL refuses to do.
 const NOBODY: u32 = 65_534;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ pub struct Postgres {
     _dir: TempDir,
 }
 
-/// Debian keeps the programs off the PATH.
+/// Builds the command for a PostgreSQL program. Debian installs these in /usr/lib/postgresql, which is not on the PATH.
 fn program(name: &str) -> Command {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max();
@@ -52,7 +52,7 @@ impl Postgres {
     pub async fn start() -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot create a directory")?;
         let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
-        getrandom::fill(&mut password).ok().context("there is no randomness")?;
+        getrandom::fill(&mut password).ok().context("cannot get random bytes from the operating system")?;
         let password = hex::encode(password);
         tally_cli_support::disk::create(&file, &password, tally_cli_support::disk::Mode::Secret)?;
         if geteuid().is_root() {

@@ -1,5 +1,6 @@
-//! `tally demo --store postgres`: every node has its journal in PostgreSQL, and node-1 has two replicas. The first is
-//! the owner until it is killed. The second listens at the roster's address, since one machine has no name for both.
+//! `tally demo --store postgres`: every node has its journal (the log of its database writes) in PostgreSQL, and node-1
+//! has two replicas. The first is the owner until it is killed. The second listens at the roster's address, because the
+//! demo has no host name that resolves to both replicas.
 
 use super::postgres::Postgres;
 use super::tour::StepReport;
@@ -17,7 +18,7 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The message that a replica logs when it acquires the lease.
+/// The message that a replica logs when it becomes the owner.
 const OWNER_LOG_LINE: &str = "this replica is the owner now";
 
 /// The database, and the first replica of node-1.
@@ -27,7 +28,8 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// Moves the stores of a cluster that has not run, and starts the first replica of node-1.
+    /// Moves each node's database to PostgreSQL before the cluster's first start, and starts the first replica of
+    /// node-1.
     pub async fn start(cluster: &Cluster, addresses: &[String]) -> anyhow::Result<(Self, String)> {
         let server = Postgres::start().await?;
         for (number, address) in (1..).zip(addresses) {

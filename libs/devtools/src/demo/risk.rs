@@ -23,7 +23,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 const EXPECTED_EVENTS: [Kind; 7] =
     [Kind::Submitted, Kind::Refused, Kind::Submitted, Kind::Refused, Kind::Submitted, Kind::Permitted, Kind::Signed];
 
-/// The same payment without a score, with a bad one and with a good one.
+/// Sends the same payment with no risk score, a high score and a low score. Only the last is permitted.
 pub async fn run(tour: &mut Tour) -> StepReport {
     let mut receiver = Receiver::start().await?;
     let config = tour.dir.join("node-1/node.toml");

@@ -1,4 +1,5 @@
-//! Searches traces, metrics and files for the deleted card number. Also checks that the searched data is really there.
+//! Searches traces, metrics and files for the deleted card number. Also checks that the traces include the tokenization
+//! call, so that the search cannot pass merely because nothing was recorded.
 
 use super::collector::Collector;
 use super::token::CARD;

@@ -1,4 +1,6 @@
 //! Demo steps: permitted and denied signing requests.
+//!
+//! `hot` is the demo's ECDSA threshold key for EVM transactions, and `fast` is its Ed25519 threshold key for messages.
 
 use super::tour::{SignedTransfer, StepReport, Tour};
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
@@ -45,7 +47,7 @@ pub async fn message(tour: &Tour) -> StepReport {
 /// Checks that a transfer above the rule's amount is denied.
 pub async fn over_amount(tour: &Tour) -> StepReport {
     let refused = refusal(tour, usdc_transfer(2, 5_000)?).await?;
-    ensure!(refused.reason == Reason::PolicyDenied, "denied for {}", refused.reason.as_str());
+    ensure!(refused.reason == Reason::PolicyDenied, "the request was denied for an unexpected reason: {}", refused.reason.as_str());
     let (rule, condition) = (metadata_value(&refused, "rule"), metadata_value(&refused, "condition"));
     ensure!(rule.contains("payouts-small"), "the answer does not name the rule payouts-small: {:?}", refused.metadata);
     ensure!(condition.contains("1000"), "the answer does not show the amount's condition: {:?}", refused.metadata);
@@ -55,7 +57,7 @@ pub async fn over_amount(tour: &Tour) -> StepReport {
 /// Checks that call data that the nodes cannot decode is denied.
 pub async fn opaque_call(tour: &Tour) -> StepReport {
     let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
-    ensure!(refused.reason == Reason::TxOpaque, "denied for {}", refused.reason.as_str());
+    ensure!(refused.reason == Reason::TxOpaque, "the request was denied for an unexpected reason: {}", refused.reason.as_str());
     let facts: Vec<_> = refused.metadata.iter().map(|(name, value)| format!("{name}: {value}")).collect();
     Ok(vec![format!("DENIED {}", refused.reason.as_str()), facts.join(", ")])
 }
@@ -75,7 +77,7 @@ pub async fn retry(tour: &Tour) -> StepReport {
         Some(id),
     );
     let conflict = conflict.await?;
-    ensure!(conflict.reason == Reason::RequestIdConflict, "refused for {}", conflict.reason.as_str());
+    ensure!(conflict.reason == Reason::RequestIdConflict, "expected REQUEST_ID_CONFLICT, but the request was refused with {}", conflict.reason.as_str());
     Ok(vec![
         format!("request {id}: the same signature, transaction and quorum certificate from every node"),
         format!("with 251 instead of 250: REFUSED {}", conflict.reason.as_str()),
@@ -166,7 +168,7 @@ async fn expect_refusal(client: &Client, params: RequestParams, id: Option<Reque
     match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
         Err(other) => Err(other.into()),
-        Ok(signed) => bail!("it was signed, permitted by rule {}", signed.rule),
+        Ok(signed) => bail!("the request should have been refused, but it was signed, permitted by rule {}", signed.rule),
     }
 }
 

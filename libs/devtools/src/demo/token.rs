@@ -1,4 +1,7 @@
 //! Demo step: card tokenization.
+//!
+//! Shredding rotates the token domain's keys and destroys their old versions, so that the HSM can no longer decrypt a
+//! deleted card.
 
 use super::search;
 use super::tour::{StepReport, Tour};
@@ -31,7 +34,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     ensure!(found.tokens == [card_token.clone()], "the card's token was not found");
     let masked = reveal(client, &domain, &card_token, Form::Masked, "support").await?;
     let full = reveal(client, &domain, &card_token, Form::Full, "refund").await?;
-    ensure!(masked == "************4242" && full == CARD, "another card was shown");
+    ensure!(masked == "************4242" && full == CARD, "the revealed card number differs from the tokenized one");
     lines.push(format!("found by its number; revealed as {masked} for support, and in full for a refund"));
     let none = refusal(reveal(client, &domain, &card_token, Form::Full, "").await)?;
     let wrong = refusal(reveal(client, &domain, &card_token, Form::Full, "support").await)?;
@@ -57,7 +60,7 @@ pub async fn run(tour: &Tour) -> StepReport {
     lines.push(format!("deleted and shredded: {}, {destroyed} old keys destroyed", gone.as_str()));
 
     let (files, (pages, counted)) = (search::files(&dir)?, search::metrics(&dir).await?);
-    ensure!(counted, "no node has counted the card's call");
+    ensure!(counted, "no node's metrics count the Tokenize call");
     lines.push(format!("{files} files and {pages} pages of metrics searched for the card number: 0 hits"));
     Ok(lines)
 }

@@ -202,7 +202,7 @@ impl Tour {
         self.collector.as_ref().context("the trace collector is not running")
     }
 
-    /// The key `hot`.
+    /// The demo's ECDSA threshold key for EVM transactions, which is named `hot`.
     pub fn hot(&self) -> anyhow::Result<&KeyInfo> {
         self.hot.as_ref().context("there is no key `hot`")
     }
@@ -233,7 +233,8 @@ impl Tour {
         Ok(lines)
     }
 
-    /// Does nothing unless node-1 has replicas.
+    /// Kills node-1's owner replica, and waits for the other replica to take over. Does nothing unless node-1 has
+    /// replicas.
     async fn kill_owner(&mut self) -> StepReport {
         let (Some(replicas), Some((cluster, client))) = (&mut self.replicas, &mut self.running) else {
             return Ok(Vec::new());
@@ -267,7 +268,7 @@ pub async fn create(
     let KeyBacking::Threshold { scheme: actual_scheme, threshold, .. } = &key.backing else {
         bail!("no threshold key was made")
     };
-    ensure!(*actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold, "another key was made");
+    ensure!(*actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold, "the new key does not have the requested scheme, purpose and threshold");
     ensure!(key.state == "active", "the key is {} and not active", key.state);
     let public = key.evm_address.clone().unwrap_or_else(|| hex::encode(&key.public_key));
     let seconds = start_time.elapsed().as_secs_f64();

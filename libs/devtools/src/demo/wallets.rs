@@ -29,13 +29,13 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     crosscheck::verify(honest.intent(), &signed)?;
     let id = signed.transaction_id.context("the transaction is not complete")?;
     let refused = expect_refusal(client, &stolen).await?;
-    ensure!(refused.reason == Reason::TxUnsafe, "refused for {}", refused.reason.as_str());
+    ensure!(refused.reason == Reason::TxUnsafe, "expected TX_UNSAFE, but the request was refused with {}", refused.reason.as_str());
     Ok(vec![
         facts,
         format!("PERMITTED by rule {}: {} signatures, ready to send as {id}", signed.rule, signed.signatures.len()),
         format!(
             "with the change sent elsewhere: DENIED TX_UNSAFE, {}",
-            refused.metadata.get("detail").context("no detail")?
+            refused.metadata.get("detail").context("the TX_UNSAFE error has no `detail`")?
         ),
     ])
 }

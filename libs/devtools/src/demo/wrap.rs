@@ -40,9 +40,9 @@ pub async fn run(tour: &Tour) -> StepReport {
     let wrong = match client.unwrap(&client.sign_intent(params)?, &rewrapped.blob).await {
         Err(ClientError::Refused(refused)) => refused.reason,
         Err(other) => return Err(other.into()),
-        Ok(_) => bail!("it was unwrapped with the wrong context"),
+        Ok(_) => bail!("the data key was unwrapped with the wrong context"),
     };
-    ensure!(wrong == Reason::BlobTampered, "refused for {}", wrong.as_str());
+    ensure!(wrong == Reason::BlobTampered, "expected BLOB_TAMPERED, but the request was refused with {}", wrong.as_str());
     let first = KekNumber(1);
     let pending = change_kek(client, &vault, KekChange::Destroy(first, DAY_SECONDS)).await?;
     let cancelled = change_kek(client, &vault, KekChange::Cancel(first)).await?;

@@ -1,7 +1,8 @@
 //! Builds the roster entries, `node.toml` sections and signed bundles of development and test clusters.
 //!
-//! The end-to-end tests edit this text by search and replace, and also pass it to the last release. Sections have no
-//! surrounding blank lines, so that a caller can append settings.
+//! The end-to-end tests edit this text by search and replace, and also pass it to the programs of the previous released
+//! version, so it must stay valid for them. Sections have no surrounding blank lines, so that a caller can append
+//! settings.
 
 use std::path::Path;
 use tally_cli_support::clock::now;

@@ -29,7 +29,7 @@ const LOG_TAIL_BYTES: u64 = 2_000;
 /// A node's log, in its directory.
 pub const NODE_LOG: &str = "tallyd.log";
 
-/// All nodes of a directory, in the order of their numbers. Those that run are killed when it is dropped.
+/// All nodes of a directory, in the order of their numbers. Dropping the cluster kills the running nodes.
 pub struct Cluster {
     dir: PathBuf,
     tallyd: PathBuf,

@@ -1,4 +1,5 @@
-//! The consoles of a development cluster: one on each node, with passkeys that need no device.
+//! The consoles of a development cluster: one on each node, with trial passkeys. A trial passkey's private key is a
+//! file that the node can read, so that the console can be tried without an authenticator.
 
 use super::files::APPROVERS;
 use anyhow::Context as _;
@@ -13,7 +14,7 @@ use tally_policy::EnrolledPasskey;
 /// The offset from a node's port to its console's port.
 pub const PORT_OFFSET: u16 = 100;
 
-/// Browsers treat `localhost` as a secure context without a certificate.
+/// The WebAuthn relying party ID. Browsers treat `localhost` as a secure context without a certificate.
 const RP_ID: &str = "localhost";
 
 /// The private keys of the passkeys, below the cluster's directory.

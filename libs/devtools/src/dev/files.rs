@@ -15,7 +15,7 @@ pub const CLUSTER: &str = "dev";
 pub const TENANT: &str = "acme";
 /// The one client.
 pub const CLIENT: &str = "payouts-1";
-/// A vendor on the list: the second account of every local EVM node (Anvil, Hardhat).
+/// A payee in `lists/vendors.txt`: the second account of every local EVM node (Anvil, Hardhat).
 pub const VENDOR: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 /// A second vendor on the list.
 pub const SECOND_VENDOR: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
@@ -108,7 +108,7 @@ pub fn risk_providers(key: &str) -> String {
     )
 }
 
-/// The velocity limit that the demo exhausts, in whole units. See [`LIMITS`].
+/// The velocity limit that the demo exhausts, in USDC. See [`LIMITS`].
 pub const VENDOR_DAILY_LIMIT: u64 = 5_000;
 
 /// `limits.toml`

@@ -33,7 +33,7 @@ pub fn write<'a>(dir: &Path, own: impl Iterator<Item = (&'a str, u32)>) -> anyho
     }
 }
 
-/// Refuses if nodes of the directory run already.
+/// Fails if any node of the cluster in `dir` is already running.
 pub fn ensure_down(dir: &Path) -> anyhow::Result<()> {
     match running(dir)?.first() {
         None => Ok(()),

@@ -10,7 +10,8 @@ const PORTS: Range<u16> = 10_000..20_000;
 
 /// `count` different ports of 127.0.0.1 on which nothing listens.
 pub fn free(count: usize) -> anyhow::Result<Vec<u16>> {
-    // A random start keeps two clusters apart that are created before either is started.
+    // Start at a random port. Otherwise two clusters that are created before either is started would get the same
+    // ports.
     let start = rand::random_range(PORTS);
     let candidates = (start..PORTS.end).chain(PORTS.start..start);
     let ports: Vec<_> =

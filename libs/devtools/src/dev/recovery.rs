@@ -5,7 +5,8 @@ use std::path::Path;
 use tally_cli_support::disk::make_dir;
 use tally_recovery::{KeyBits, PrivateKey};
 
-/// Creates `backups/NODE`, and a short recovery key in `custodians/NODE` that any two of three recovery shares unlock.
+/// Creates `backups/NODE`, and a 2048-bit (development only) recovery key in `custodians/NODE` that any two of three
+/// recovery shares unlock.
 pub fn prepare(cluster: &Path, node: &str) -> anyhow::Result<()> {
     let custodians = cluster.join("custodians").join(node);
     make_dir(&custodians)?;

@@ -70,7 +70,7 @@ impl Replace {
     }
 }
 
-/// A replacement that can be carried out.
+/// The plan for replacing a node, whose prerequisites have been checked.
 pub struct Replacement {
     index: usize,
     old: RosterNode,
@@ -207,8 +207,8 @@ async fn activate(node: &Client, signed: &SignedBundle) -> anyhow::Result<()> {
         match proposed.not_active {
             _ if proposed.proposal.state == "active" => return Ok(()),
             Some(_) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
-            Some(blocker) => bail!("it waits for {}", blocker.waits_for.join("; ")),
-            None => bail!("it is {}", proposed.proposal.state),
+            Some(blocker) => bail!("the bundle waits for {}", blocker.waits_for.join("; ")),
+            None => bail!("the bundle's state is {}", proposed.proposal.state),
         }
     }
 }

@@ -20,10 +20,10 @@ use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
 /// The value of each UTXO: 0.05 BTC.
 const COIN: u64 = 5_000_000;
 
-/// The fee for each input and output, in satoshis: about 10 for a virtual byte.
+/// The fee for each input and output, in satoshis: about 10 per virtual byte.
 const FEE_PER_ITEM: u64 = 500;
 
-/// An address of BIP-84's vectors, which is on no list.
+/// An address from the BIP-84 test vectors that is not in the development policy's list of vendors.
 const UNLISTED_ADDRESS: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
 
 /// `tally dev samples`

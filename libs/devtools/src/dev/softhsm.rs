@@ -1,4 +1,4 @@
-//! SoftHSM tokens: one for each node, in its own directory.
+//! Creates a software HSM (a PKCS#11 token of SoftHSM) for each node, in its own directory.
 
 use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Queries the solver for each kind of request in turn.
+//! Searches for counterexamples with the SMT solver cvc5. There is one query for each combination of principal type,
+//! action and resource type in the Cedar schema.
 
 use anyhow::{Context as _, bail};
 use cedar_policy::{Authorizer, Decision, Policy, PolicySet, RequestEnv, Schema};
@@ -15,7 +16,7 @@ pub struct Counterexample {
     pub lines: Vec<String>,
 }
 
-/// The schema, and the solver, which is a process of its own.
+/// A bundle's Cedar schema, and the connection to a cvc5 child process.
 pub struct Prover {
     schema: Schema,
     compiler: CedarSymCompiler<LocalSolver>,
@@ -23,7 +24,7 @@ pub struct Prover {
 
 impl Prover {
     pub fn new(bundle: &Bundle) -> anyhow::Result<Self> {
-        let (schema, _) = Schema::from_cedarschema_str(bundle.schema()).context("the schema cannot be read")?;
+        let (schema, _) = Schema::from_cedarschema_str(bundle.schema()).context("the bundle's Cedar schema cannot be read")?;
         let solver = LocalSolver::cvc5_with_args([QUERY_TIME_LIMIT]).map_err(|e| {
             let install = "install it (Debian, Ubuntu: apt-get install cvc5), or set CVC5 to its path";
             UsageError(format!("cannot run the solver cvc5: {e}; {install}"))

@@ -1,5 +1,9 @@
 //! Decides whether a directory still needs an old backup of a KEK, token domain or HSM key. The node has checked only
 //! its own backup directory. In a copy, the old file may be the only backup.
+//!
+//! These backups have three kinds of file. A manifest, signed by the machine that wrote it, lists the digest of each
+//! key's file. The key file of a token domain in turn lists its pages, which are files of encrypted cards. A backup is
+//! complete if all of its files are present. A label is the unencrypted header of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{BackupsInfo, Client};
