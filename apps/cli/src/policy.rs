@@ -72,7 +72,7 @@ pub enum Policy {
     Diff {
         /// The old bundle: a directory, a signed file, or `ACTIVE` to fetch the active bundle from a node.
         old: PathBuf,
-        /// The new bundle, in any of the forms that OLD accepts.
+        /// The new bundle: a directory or a signed file.
         new: PathBuf,
     },
     /// Replace, add or remove nodes in a bundle's roster, or renew their TLS keys.
