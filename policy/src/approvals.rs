@@ -1,4 +1,8 @@
 //! Determines which approvals are valid for a request, and whether they satisfy a rule (S-2.2 step 13).
+//!
+//! A *quorum* here is a required number of approvers from one group, such as `2 of treasury`, and not a quorum of
+//! nodes. An approver *operates* the clients that the approver's entry in `groups.toml` lists, and may not decide on
+//! their requests. The *summary* is the description of the request that approvers read.
 
 use crate::bundle::{APPROVALS_MAX, Approver, Bundle, DAY_MS, Quorum, missing};
 use std::collections::BTreeSet;
@@ -122,7 +126,7 @@ pub fn check_approval(
     let claimed = Approval::claimed_approver(envelope)?;
     let approver = bundle.groups.approver(&claimed).ok_or(InvalidApproval::UnknownApprover)?;
     let approval = Approval::verify(envelope, &approver.all_keys())?;
-    // Nodes of the first release cannot read a reason.
+    // Nodes of version 0.1 cannot parse a rejection that includes a reason.
     if bundle.edition() < Edition::Two && !Approval::reason(envelope).is_empty() {
         return Err(InvalidApproval::Reason);
     }

@@ -34,13 +34,13 @@ pub enum InvalidAttestation {
     /// The signature does not verify, so it may be forged.
     #[error("none of the source's keys in sources.toml has signed it")]
     Signature,
-    /// The subject does not match, so it may be replayed from another request.
+    /// The attestation names the digest of a different intent, so it may be replayed from another request.
     #[error("it is about another request")]
     OtherRequest,
-    /// The bundle does not name its model.
+    /// The bundle does not list the scoring model that produced the attestation.
     #[error("sources.toml does not admit its model `{0}`")]
     Model(ModelName),
-    /// It lacks the score or verdict that the bundle expects, or has one that the bundle does not know.
+    /// The attestation lacks the score or verdict that the bundle expects, or has one that the bundle does not know.
     #[error("its score or verdict is none that sources.toml allows")]
     Values,
     /// The attestation has expired.
@@ -92,7 +92,7 @@ impl<'a> VerifiedAttestations<'a> {
         Self(bundle.risk_providers.iter().map(check).collect())
     }
 
-    /// Returns the context records for the valid attestations.
+    /// Returns one record of the Cedar request context for each valid attestation, named after its risk provider.
     pub(crate) fn records(&self) -> impl Iterator<Item = (String, RestrictedExpression)> {
         self.0.iter().filter_map(|(name, (provider, attestation))| {
             let attestation = attestation.as_ref().ok()?;
@@ -169,7 +169,7 @@ fn verify_attestation(
     if has_score && has_verdict { Ok(attestation) } else { Err(InvalidAttestation::Values) }
 }
 
-/// A permit in an audit log that contradicts the request's attestations.
+/// A logged decision to permit a request that contradicts the request's attestations.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnjustifiedPermit {
     /// A condition of the permit cannot have held.
@@ -189,7 +189,7 @@ pub enum UnjustifiedPermit {
 }
 
 impl Bundle {
-    /// Checks a logged permit against the intent's attestations, and returns a line of text for each valid one. `rules`
+    /// Checks a logged decision to permit a request against the intent's attestations, and returns a line of text for each valid one. `rules`
     /// holds the permitting rules, joined by `,`. The content is not decoded, so this finds only contradictions that
     /// follow from the client, key and attestations.
     ///

@@ -1,4 +1,4 @@
-//! The bundle: a handful of small files, loaded as a whole or refused as a whole.
+//! A loaded policy bundle. An error in any one of its files makes the whole bundle fail to load.
 
 mod abi;
 mod accounts;
@@ -116,7 +116,7 @@ pub struct Bundle {
 /// A human-readable overview of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// Version of `bundle.toml`.
+    /// The bundle's version, as set in `bundle.toml`.
     pub version: u64,
     /// Digest of the whole bundle.
     pub digest: Digest,
@@ -136,7 +136,7 @@ pub struct Summary {
     pub groups: BTreeMap<String, usize>,
     /// Names of the risk providers whose attestations rules may read.
     pub risk_providers: Vec<String>,
-    /// How many nodes take part.
+    /// The number of nodes in the roster.
     pub nodes: usize,
     /// How many clients there are.
     pub clients: usize,
@@ -154,8 +154,7 @@ impl Bundle {
         content::load(files, None)
     }
 
-    /// Removes the validity period, for testing the rules and not for real decisions. A draft is not valid yet, and may
-    /// be evaluated against past requests.
+    /// Removes the validity period, for testing the rules and not for real decisions. This allows a draft to be evaluated against requests from before its validity period.
     #[must_use]
     pub fn without_validity(mut self) -> Self {
         self.header.validity = None;
@@ -233,7 +232,7 @@ impl Bundle {
             && self.assets.find(chain, &allowance.asset).is_some_and(|asset| asset.is_nft)
     }
 
-    /// The name that its lists give the payee with this address or account.
+    /// Returns the name that the bundle's lists give the payee with this address or account.
     pub(crate) fn payee_name(&self, payee: &str) -> Option<&str> {
         ListEntry::parse(payee).and_then(|payee| self.payee_names.get(&payee)).map(String::as_str)
     }

@@ -45,7 +45,7 @@ struct Expected {
     verdict: &'static str,
     rule: Option<String>,
     reason: Option<Reason>,
-    /// Everything that is charged, by limit.
+    /// The total charge on each velocity limit, by limit ID. A limit that is not listed must not be charged.
     charges: Option<BTreeMap<String, u128>>,
 }
 
@@ -105,7 +105,7 @@ impl Case {
     }
 }
 
-/// A decision as cases compare it.
+/// The actual decision, reduced to the fields that a test case can check.
 struct Actual {
     verdict: &'static str,
     rules: Vec<String>,

@@ -1,4 +1,7 @@
 //! Computes the exact amount that a request is charged on each matching velocity limit.
+//!
+//! A request is first split into *activities*. An activity is a *movement* (one transfer of one asset to one payee), an
+//! allowance, a fee, or an operation that moves no value. Each activity is matched against each limit.
 
 use crate::bundle::{AssetAmount, Bundle, CALLS, Cap, GroupBy, Limit, ListEntry, Scope};
 use crate::request::{DecisionRequest, PolicyAction};
@@ -91,7 +94,7 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
     Ok(buckets.into_values().collect())
 }
 
-/// One thing that a request does, as limits see it.
+/// One separately charged part of a request.
 struct Activity<'a> {
     action: &'static str,
     outflow: Outflow<'a>,
@@ -182,8 +185,7 @@ fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
-/// most once. This holds for spending a Bitcoin output, for an EIP-3009 payment authorization, and for an ERC-20
-/// permit.
+/// most once. This holds for spending a Bitcoin output, for an EIP-3009 payment authorization, and for an ERC-2612 or DAI permit message.
 ///
 /// Returns `None` for a contract that the bundle does not list, because it may ignore the nonce. Also returns `None`
 /// for Solana (docs/adr/0024).
@@ -293,7 +295,7 @@ pub(crate) fn is_payee_of(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
 
 fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
     let entry = ListEntry::parse(to);
-    // A missing list would be our bug. Then everything counts as listed, so that the limit still holds.
+    // Loading the bundle has checked that the list exists. If it is missing anyway, every payee counts as listed, so that the limit still holds.
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 

@@ -1,4 +1,7 @@
 //! The policy decision. The default is to deny, a `forbid` overrides any permit, and an evaluation error denies.
+//!
+//! A *movement* is one transfer of one asset to one payee. Cedar evaluates each movement of a request separately. A
+//! *record* is the part of Cedar's request context that describes the operation, such as `context.tx`.
 
 mod allowance;
 mod call;
@@ -39,8 +42,8 @@ pub enum Decision {
     },
     /// The request is denied.
     Deny(Denial),
-    /// The request is pending approval. For each need, one of its paths must be complete. A request with several
-    /// movements or transfers can have several needs.
+    /// The request is pending approval. Every requirement must be met, by collecting the approvals of any one of the rules that it lists. A request with several
+    /// movements or transfers can have several requirements.
     NeedsApproval(Vec<ApprovalRequirement>),
 }
 
@@ -56,8 +59,7 @@ pub struct Denial {
     pub action: Option<String>,
     /// Rules that forbid it.
     pub forbidden_by: Vec<String>,
-    /// Permits that are for this client, action and key, with the first condition that does not hold; the nearest
-    /// first.
+    /// Permits that are for this client, action and key, with the first condition that does not hold. Those that met the most conditions come first.
     pub near_misses: Vec<NearMiss>,
     /// Rules that could not be evaluated, or facts that rules cannot express.
     pub errors: Vec<String>,
@@ -68,7 +70,7 @@ pub struct Denial {
     pub why_not_text: Option<String>,
     /// The payment in a Bitcoin or Solana transaction that the rules did not permit: its number (from 1) and its payee.
     pub payment: Option<String>,
-    /// The limit that never allows it.
+    /// The velocity limit that would deny the request even if its whole budget were free.
     pub limit: Option<LimitId>,
     /// The missing attestation that caused the denial, with [`Reason::StatementMissing`].
     pub attestation: Option<Box<MissingAttestation>>,
@@ -81,7 +83,7 @@ pub struct Denial {
 pub struct NearMiss {
     /// The permit.
     pub rule: String,
-    /// Its first condition that does not hold, in the author's words.
+    /// Its first condition that does not hold, as written in `policy.cedar`.
     pub condition: String,
 }
 
@@ -311,7 +313,7 @@ impl Evaluator<'_> {
 }
 
 impl Denial {
-    /// Whether `errors` says why no rule could permit the request, and not why a rule failed.
+    /// Whether the denial comes from a built-in check that no rule can override. `errors` then describes that check.
     pub fn is_builtin_check(&self) -> bool {
         [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired].contains(&self.reason)
     }

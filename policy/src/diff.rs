@@ -7,6 +7,8 @@
 //!
 //! Every other change is permissive. So is a change that may remove a client's right to freeze or veto
 //! ([`RevokedRight`]).
+//!
+//! A *view* grants a group of console users read access to requests or screens.
 
 mod clients;
 mod console;

@@ -46,7 +46,7 @@ impl Bundle {
             .map(move |(name, entries)| (name.as_str(), entries.iter().map(move |entry| self.payee(entry))))
     }
 
-    /// The entries of all lists that have one of these [likenesses](likeness).
+    /// Returns the entries of all lists whose [`lookalike_key`] is in `lookalike_keys`.
     pub fn listed_lookalikes(&self, lookalike_keys: &BTreeSet<String>) -> Vec<Payee> {
         let is_lookalike =
             |entry: &&ListEntry| lookalike_key(entry.as_str()).is_some_and(|own| lookalike_keys.contains(&own));
@@ -69,7 +69,7 @@ impl Bundle {
             .collect()
     }
 
-    /// The conditions of a rule, in its author's words.
+    /// Returns the source text of each of a rule's conditions.
     pub fn conditions_of(&self, rule: &crate::Rule) -> Vec<&str> {
         self.rules.conditions_of(rule)
     }

@@ -28,7 +28,7 @@ pub enum Edit {
 }
 
 impl Edit {
-    /// The files with this change.
+    /// Applies the edit and returns the updated files.
     ///
     /// # Errors
     /// [`BundleError`] when the item to edit is missing, or is not written in the usual form.
@@ -157,7 +157,7 @@ fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
     })
 }
 
-/// The text without the tables `[[kind]]` that have this field. Comments after one belong to the next, and stay.
+/// Removes each `[[kind]]` table that has this field name and value. Comment lines after a removed table are kept, because they describe the next table.
 fn without_tables(text: &str, kind: &str, field: (&str, &str)) -> String {
     map_tables(text, kind, |block, fields| {
         let end = fields.values().map(|value| value.span().end).max().filter(|_| has(fields, field))?;

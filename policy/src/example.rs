@@ -1,4 +1,4 @@
-//! An example that passes every check, to start from.
+//! A valid example policy bundle, which authors can use as a starting point.
 
 /// The example's files, by their paths in the bundle. The private keys of its users are publicly known.
 pub const EXAMPLE: [(&str, &str); 10] = [

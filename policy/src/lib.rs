@@ -21,6 +21,8 @@
 //!   payments without saying `sign_payment`;
 //! - a `permit` with `@approvals` permits only after the required approvals;
 //! - `decimal("1000")` is read as `decimal("1000.0")`, which Cedar demands.
+//!
+//! References such as S-2.2 are to the requirements in docs/internals/requirements.md.
 
 mod amount;
 mod approvals;

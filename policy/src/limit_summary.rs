@@ -8,15 +8,15 @@ use tally_domain::LimitId;
 pub struct LimitSummary {
     /// Its id.
     pub id: LimitId,
-    /// The budget of each limit bucket within the window, in accounting units.
+    /// The budget of each limit bucket within the window, in the asset's smallest units or as a number of operations.
     pub max: u128,
-    /// Decimals of a whole unit; none when movements and requests are counted.
+    /// The asset's decimal places: with 6, a `max` of 1,500,000 means 1.5. `None` if the limit counts operations.
     pub decimals: Option<u8>,
     /// The window, in milliseconds.
     pub window_ms: u64,
     /// The limit's scope, as fields of `limits.toml` and their values.
     pub scope: Vec<(&'static str, String)>,
-    /// The fields by which it counts separately.
+    /// The grouping fields. Each combination of their values has its own limit bucket.
     pub by: Vec<&'static str>,
 }
 

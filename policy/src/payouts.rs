@@ -10,9 +10,9 @@ use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
 pub struct Payout {
     /// The symbol that `assets.toml` gives the asset, or a currency's code.
     pub asset: Option<String>,
-    /// The exact amount in whole units.
+    /// The exact decimal amount, such as `1.5` for 1.5 ETH. `None` if the bundle does not list the asset.
     pub amount: Option<String>,
-    /// The token's contract or mint; `None` for a native coin or a currency.
+    /// The asset's EVM contract or Solana mint; `None` for a native coin or a currency.
     pub contract: Option<String>,
     /// The token ID, if the asset is an NFT.
     pub item: Option<String>,
@@ -20,7 +20,7 @@ pub struct Payout {
     pub units: Amount,
     /// The address or account.
     pub to: String,
-    /// The name that a list gives it.
+    /// The payee's name, if one of the bundle's lists gives one.
     pub payee: Option<String>,
 }
 

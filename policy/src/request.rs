@@ -61,7 +61,7 @@ impl<'a> DecisionRequest<'a> {
         Self { client: &intent.client, key: &intent.key, action, attestations: Attestations::FromIntent(intent) }
     }
 
-    /// The key as rules and limits see it.
+    /// Returns the name of the key or token domain that rules and limits match against, or `*` for a cluster-wide action.
     pub(crate) fn subject(&self) -> &'a str {
         match self.action {
             PolicyAction::Freeze(Scope::All) | PolicyAction::Unfreeze(Scope::All) | PolicyAction::VetoPolicy(_) => {

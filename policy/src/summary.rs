@@ -1,5 +1,7 @@
 //! The request summary that approvers see. It is a pure function of the decoded request, so it is identical on every
 //! node and every approver's machine (S-2.2 step 14). An approval signs its digest.
+//!
+//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, "piece" means an NFT.
 
 mod allowance;
 mod call;
@@ -107,7 +109,7 @@ pub fn summary_digest(text: &str) -> Digest {
     TaggedHash::new("tally/v1/summary").field(text.as_bytes()).finish()
 }
 
-/// Describes the facts on one line. Amounts are exact, and in whole units if the bundle lists the asset.
+/// Describes the facts on one line. Amounts are exact, and in whole units (ETH rather than wei) if the bundle lists the asset.
 pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
     match facts {
         Facts::Transaction(tx) => transaction(bundle, tx),
@@ -163,7 +165,7 @@ fn effects(bundle: &Bundle, tx: &TransactionFacts) -> String {
     text
 }
 
-/// The attribution of a transaction, which changes nothing but is signed too.
+/// Describes a transaction's ERC-8021 suffix, which credits an application. It moves no value, but is signed too.
 fn attribution_suffix(to: &str) -> String {
     if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", sanitize(to)) }
 }

@@ -1,5 +1,8 @@
 //! Finds permits whose approval quorum some client can never reach, because its operators cannot approve and too few
 //! other approvers remain.
+//!
+//! A client's *operators* are the approvers whose entry in `groups.toml` lists that client. For example, if `treasury`
+//! has two members and one of them operates the client, its requests can never get `2 of treasury`.
 
 use crate::approvals::Approvals;
 use crate::bundle::rules::Rule;

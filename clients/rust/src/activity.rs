@@ -24,7 +24,7 @@ const RESPONSE_MAX_BYTES: usize = 32 * 1024 * 1024;
 pub struct Indexed<T> {
     /// The result.
     pub found: T,
-    /// The token for the next page, if there may be one.
+    /// The cursor to pass as `page` to get more results. `None` after the last page.
     pub next: Option<String>,
     /// The number of audit log entries that are not indexed yet. Repeat the query until it is zero.
     pub behind: u64,
@@ -122,7 +122,7 @@ impl Client {
         self.call(QUERY, request, send, read).await
     }
 
-    /// Reports the outcome of a signed request to every node. Returns the endpoints that did not accept it, with their
+    /// Reports to every node what happened to a signed payment at the chain or bank. Returns the endpoints that did not accept it, with their
     /// errors. The call is safe to repeat.
     ///
     /// # Errors
@@ -135,7 +135,7 @@ impl Client {
         at: UnixMillis,
     ) -> Result<Vec<(String, ClientError)>, ClientError> {
         if !Outcome::is_transaction(transaction) {
-            return Err(ClientError::Order { field: "transaction", want: "up to 128 letters, digits and ._:/-" });
+            return Err(ClientError::Order { field: "transaction", want: "it must be up to 128 letters, digits and ._:/-" });
         }
         let (profile, intent_digest) = (self.profile(), self.find_request(id).await?.intent_digest);
         let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());

@@ -1,4 +1,4 @@
-//! Reading a node's log.
+//! Reads a node's audit log and its checkpoints.
 
 use crate::client::Client;
 use crate::error::ClientError;

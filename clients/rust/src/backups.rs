@@ -1,4 +1,6 @@
 //! The backup status that a node reports.
+//!
+//! A *drill* is a rehearsal that checks that the backups can be recovered.
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -48,13 +50,13 @@ impl BackupsInfo {
 /// Something that a node must back up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupItem {
-    /// `share`, `kek`, `domain`, `cards` or `resident`.
+    /// `share`, `kek`, `domain`, `cards` or `resident` (a signing key in the HSM).
     pub kind: String,
     /// The key's name.
     pub name: String,
     /// A share's epoch, or another key's version.
     pub version: u64,
-    /// `backed-up`, `missing` or `cannot-leave`.
+    /// `backed-up`, `missing` or `cannot-leave` (the key cannot be exported from the HSM).
     pub state: String,
     /// Why it is not backed up.
     pub why: Option<String>,
@@ -73,7 +75,7 @@ pub struct OldBackup {
     pub made: UnixMillis,
     /// Why it is obsolete.
     pub why: String,
-    /// Why it must stay for now; `None` if it may be destroyed.
+    /// The reason why the file must not be deleted yet; `None` if it may be destroyed.
     pub keep: Option<String>,
 }
 

@@ -69,8 +69,7 @@ impl Client {
         }
     }
 
-    /// Streams the open intents to one node. A response closes its intent, unless another node could respond
-    /// differently.
+    /// Streams the intents whose indices are in `open` to one node. Each response removes its index from `open`, unless it is an error that a retry at another node might avoid.
     async fn stream(
         &self,
         link: &Link,
@@ -79,7 +78,7 @@ impl Client {
         on_outcome: &mut impl FnMut(usize, OneOutcome),
     ) -> Result<(), ClientError> {
         let to_error = |status: Status| ClientError::from_status(&link.endpoint, &status);
-        // Detached content has to be sent first, so those intents stay open for `sign`.
+        // Detached content has to be sent first, so those intents are left for `Client::sign` to send one by one.
         let is_inline = |at: &usize| intents.get(*at).is_some_and(|signed| signed.intent().detached.is_none());
         let sent: Vec<usize> = open.iter().copied().filter(is_inline).collect();
         let signed = sent.iter().filter_map(|at| intents.get(*at));

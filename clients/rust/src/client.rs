@@ -1,4 +1,7 @@
 //! The client: one method for each call, all with the same failover rules.
+//!
+//! A *link* is the connection to one node. A node *hangs* if it does not answer a liveness probe while another node
+//! does.
 
 use crate::channel::{self, Link, TimedChannel};
 use crate::clock;
@@ -115,7 +118,7 @@ impl Client {
     }
 
     /// Returns a client that skips known witnesses, which do not sign. If all endpoints are witnesses, it keeps them,
-    /// so that the caller gets their error.
+    /// so that the caller gets `NOT_A_SIGNER`.
     pub(crate) fn signers(&self) -> Self {
         let mut links = self.links.clone();
         links.retain(|link| !self.witnesses.contains(&link.endpoint));
@@ -193,7 +196,7 @@ impl Client {
         self.signers().call(CREATE_KEY, request, send, read).await
     }
 
-    /// One request as the first node that answers knows it.
+    /// Returns a request's state at the first node that responds.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -277,7 +280,7 @@ impl Client {
         self.signers().call(READ, v1::ListKeysRequest {}, send, read).await
     }
 
-    /// The public key and address of a child.
+    /// Returns the public key and address of the child key at a derivation path.
     ///
     /// # Errors
     /// [`ClientError`].

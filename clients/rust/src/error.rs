@@ -99,7 +99,7 @@ fn is_temporary(reason: Reason) -> bool {
 pub struct Refused {
     /// The node that answered.
     pub endpoint: String,
-    /// The reason, or its category if [`Refused::exact_reason`] is more exact.
+    /// The reason code. For a newer code that has no [`Reason`] variant, this is a broader code, and [`Refused::exact_reason`] returns the specific one.
     pub reason: Reason,
     /// The gRPC code that came with it.
     pub code: Code,

@@ -37,8 +37,7 @@ impl Client {
         self.call(FREEZE, request, send, response::frozen).await
     }
 
-    /// Returns the keys that a new freeze does not stop yet, because the nodes that have not received it are enough to
-    /// use them. The freeze is resent to those nodes until they have it.
+    /// Returns the keys that a new freeze does not stop yet, because their home node, or enough share holders to sign, have not acknowledged it. The freeze is resent to those nodes until they have it.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -60,7 +59,7 @@ impl Client {
         Ok(keys.into_iter().filter(usable).map(|key| key.name).collect())
     }
 
-    /// The names of `freeze` and of its duplicates that are in force, for [`Order::unfreeze`](crate::Order::unfreeze).
+    /// The names of `freeze` and of its duplicates that are in force, for [`crate::RequestParams::unfreeze`].
     /// After a failover, two nodes may have carried out the same request. Their freezes have the same scope and id.
     ///
     /// # Errors

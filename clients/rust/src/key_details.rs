@@ -1,4 +1,4 @@
-//! A key with the facts that [`KeyInfo`] has no field for.
+//! Additional properties of a key. They cannot be added to [`KeyInfo`] without breaking programs that construct it.
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -14,7 +14,7 @@ use tally_proto::v1::key_service_client::KeyServiceClient;
 pub struct KeyDetails {
     /// The key, as [`Client::key`] returns it.
     pub key: KeyInfo,
-    /// The name of the key's purpose, even if [`KeyInfo::purpose`] has no variant for it and is only its category.
+    /// The name of the key's purpose, as the node reports it. For a newer purpose with no enum variant, [`KeyInfo::purpose`] holds only a broader one.
     pub exact_purpose: String,
 }
 

@@ -10,12 +10,12 @@ use tally_domain::{NodeName, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 
-/// A retirement or destruction that a majority of nodes has certified. Nodes that are behind catch up by themselves.
+/// A retirement or destruction that a majority of nodes has certified by voting for it. Nodes that missed the vote apply it automatically later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetiredKey {
     /// The rule that permitted it; none if it was certified before this call.
     pub rule: Option<String>,
-    /// The request under which the key's last step was certified.
+    /// The ID of the request whose quorum certificate retired or destroyed the key, whichever came last.
     pub certified_by: RequestId,
     /// Every node of the roster.
     pub nodes: Vec<RetirementAtNode>,
@@ -41,7 +41,7 @@ impl RetiredKey {
 }
 
 impl Client {
-    /// Retires a key permanently: see [`crate::Order::retire_key`]. [`RetiredKey::missing`] lists the nodes that have
+    /// Retires a key permanently: see [`crate::RequestParams::retire_key`]. [`RetiredKey::missing`] lists the nodes that have
     /// not confirmed it yet.
     ///
     /// # Errors
@@ -52,8 +52,8 @@ impl Client {
         self.call(QUORUM_CALL, request, send, |r| retired_key(r.end)).await
     }
 
-    /// Destroys a retired key: see [`crate::Order::destroy_key`]. See [`RetiredKey::missing`] for nodes that may still
-    /// hold their part of it.
+    /// Destroys a retired key: see [`crate::RequestParams::destroy_key`]. See [`RetiredKey::missing`] for nodes that may still
+    /// hold key material for it.
     ///
     /// # Errors
     /// As [`Client::retire_key`].

@@ -213,7 +213,7 @@ impl RequestParams {
     /// [`ClientError::Order`] if `lifts` is empty or too large for one request.
     pub fn unfreeze(scope: &Scope, lifts: BTreeSet<FreezeName>) -> Result<Self, ClientError> {
         if lifts.is_empty() || lifts.len() > LIFTS_MAX {
-            return Err(ClientError::Order { field: "lifts", want: "1 to 64 freezes" });
+            return Err(ClientError::Order { field: "lifts", want: "it must name 1 to 64 freezes" });
         }
         let content = UnfreezeSpec { scope: scope.clone(), lifts }.to_bytes();
         Self::for_scope(scope, Action::Unfreeze, ContentKind::UnfreezeSpec, content)

@@ -1,4 +1,6 @@
 //! Proposes, activates and vetoes policy bundles, and queries their decisions on requests.
+//!
+//! A *draft* here is a candidate bundle that is evaluated without being proposed.
 
 use crate::channel::TimedChannel;
 use crate::client::Client;

@@ -64,7 +64,7 @@ pub struct KeyInfo {
     pub name: KeyName,
     /// Where the key is stored.
     pub backing: KeyBacking,
-    /// Its one purpose.
+    /// The only kind of operation that the key may be used for.
     pub purpose: Purpose,
     /// `pending`, `active`, `frozen`, `retired`, `destroying` or `destroyed`. Later versions may add states.
     pub state: String,
@@ -115,7 +115,7 @@ pub enum KeyBacking {
 }
 
 impl KeyInfo {
-    /// Returns the network that the key is bound to, if it is in the same family as `main`. Otherwise returns `main`.
+    /// Returns the network that the key is bound to, if that is `main` or one of its test networks. Otherwise returns `main`.
     pub fn network_of(&self, main: Network) -> Network {
         self.network.as_deref().and_then(Network::of_chain).filter(|own| own.main() == main).unwrap_or(main)
     }

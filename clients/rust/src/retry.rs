@@ -6,7 +6,7 @@ use tally_domain::backoff::{ExponentialBackoff, with_jitter};
 /// Maximum attempts per call: two at each of three nodes. More would only delay the error.
 pub const ATTEMPTS_MAX: u32 = 6;
 
-/// The delay from the second round on. A contended request completes within the initial delay.
+/// The delay from the second round on. A round is one attempt at each endpoint. The initial delay is long enough for a competing attempt to finish.
 const BACKOFF: ExponentialBackoff =
     ExponentialBackoff { initial: Duration::from_millis(150), max: Duration::from_secs(2) };
 
@@ -37,7 +37,7 @@ impl RetryPlan {
         Self { endpoints: endpoints.max(1), attempts_max, attempts: 0, retry_after: Duration::ZERO }
     }
 
-    /// Records that the last node shed the call without starting it. That attempt does not count, and the next one
+    /// Records that the last node rejected the call because of overload, without starting it. That attempt does not count, and the next one
     /// waits for the requested delay. Returns `false` and does nothing if retries are disabled.
     pub(crate) fn shed(&mut self, after: Duration) -> bool {
         let retries = self.attempts_max > 1;

@@ -17,14 +17,14 @@ pub struct NewShares {
     pub epoch: Epoch,
     /// Whether they have replaced the old ones.
     pub switched: bool,
-    /// The rule that permitted it; none if it was done before this call.
+    /// The rule that permitted the change. `None` if an earlier call had already made it.
     pub rule: Option<String>,
     /// Nodes that have not confirmed the switch, and may still hold an old share. They catch up automatically.
     pub behind: Vec<NodeName>,
 }
 
 impl Client {
-    /// Makes new shares and switches to them: see [`crate::Order::change_shares`].
+    /// Makes new shares and switches to them: see [`crate::RequestParams::change_shares`].
     ///
     /// # Errors
     /// [`ClientError`]; after `APPROVALS_REQUIRED`, or a failure, send the same intent again.

@@ -17,7 +17,7 @@ impl Timeouts {
     }
 }
 
-/// Signing takes milliseconds, but a hung signer costs the leader a session timeout.
+/// Signing takes milliseconds, but if a signer hangs, the leader must wait for the signing session to time out.
 pub(crate) const SIGN: Timeouts = Timeouts::new(20, 45, ProbeTimeouts::DEFAULT);
 
 /// Key generation is five rounds of heavy arithmetic at all nodes, and a disk write at each.

@@ -23,8 +23,7 @@ const CALL: Timeouts = Timeouts::new(12, 30, ProbeTimeouts::DEFAULT);
 /// A domain change creates or destroys keys in the HSM.
 const CHANGE: Timeouts = Timeouts::new(35, 70, ProbeTimeouts::LONG);
 
-/// A card number and its subject, bound to one request. The intent holds only a commitment to them; they are sent
-/// beside it.
+/// A card number and its subject (the cardholder's identifier), bound to one request. The intent holds only a salted hash of them. The values themselves are sent in separate fields of the call.
 pub struct BoundCard {
     salt: [u8; SALT_BYTES],
     number: SecretBytes,
@@ -53,7 +52,7 @@ impl BoundCard {
         Ok(Self { salt, number, subject })
     }
 
-    /// Binds a subject alone.
+    /// Binds a subject without a card number, for deleting all of that subject's cards.
     ///
     /// # Errors
     /// As [`BoundCard::new`].

@@ -19,8 +19,7 @@ use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 /// Wrapping normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const WRAP: Timeouts = Timeouts::new(10, 30, ProbeTimeouts::DEFAULT);
 
-/// A plaintext to be wrapped, bound to one request. The intent holds only a commitment to it; it is sent beside the
-/// intent.
+/// A plaintext to be wrapped, bound to one request. The intent holds only a salted hash of the plaintext, which is sent in a separate field of the call.
 pub struct BoundPlaintext {
     salt: [u8; SALT_BYTES],
     plaintext: SecretBytes,

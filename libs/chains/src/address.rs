@@ -48,7 +48,7 @@ pub fn evm_address(public_key_sec1: &[u8]) -> Result<String, ChainError> {
     address_of(public_key_sec1).map(|address| address.to_checksum(None))
 }
 
-/// The address of a public key, as the chain has it.
+/// Returns the 20-byte EVM address of a public key.
 pub(crate) fn address_of(public_key_sec1: &[u8]) -> Result<Address, ChainError> {
     let key = k256::PublicKey::from_sec1_bytes(public_key_sec1).map_err(|_| ChainError::PublicKey)?;
     let point = key.to_sec1_point(false);
@@ -66,7 +66,7 @@ pub fn parse_evm_address(text: &str) -> Result<[u8; 20], ChainError> {
     parse_evm_address_on(&[], text)
 }
 
-/// Reads an address on one of these chains. A chain's own checksum (EIP-1191) is as good as EIP-55's.
+/// Reads an address on one of these chains. Accepts the EIP-55 checksum, and also the EIP-1191 checksum on chains that use it.
 ///
 /// # Errors
 /// [`ChainError::Address`].

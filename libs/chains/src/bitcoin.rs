@@ -3,6 +3,8 @@
 //! A PSBT is parsed in layers. `maps` reads its records, `psbt` the transaction, and `coin` verifies each input.
 //! `spend` identifies our inputs and outputs (`keys`, `change`) and produces the policy facts. `assemble` inserts the
 //! signatures.
+//!
+//! "Our" inputs, outputs and signatures are those of the key that the request names, or of its derived child keys.
 
 mod account;
 mod assemble;
@@ -87,7 +89,7 @@ pub enum BitcoinNetwork {
 /// The address of an output key (BIP-341), as BIP-350 writes it.
 ///
 /// # Errors
-/// [`ChainError::PublicKey`] when no point has that x.
+/// [`ChainError::PublicKey`] if the bytes are not the x coordinate of a secp256k1 point.
 pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<String, ChainError> {
     k256::schnorr::VerifyingKey::from_slice(output_key).map_err(|_| ChainError::PublicKey)?;
     let hrp: Hrp = match network {

@@ -1,4 +1,7 @@
 //! The operations that each chain family implements.
+//!
+//! A *chain family* is a blockchain together with its test networks, such as Bitcoin or Solana. EVM content is decoded
+//! separately, because decoding it does not require the key's addresses.
 
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, Wallet, WalletAddress, bitcoin, solana};
 use tally_domain::{ChainFamily, ExactNetwork, Scheme};

@@ -72,7 +72,7 @@ pub enum ChainError {
     /// A large file for an Ed25519 key.
     #[error("an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash")]
     TooLargeForEd25519,
-    /// A child of a key in an HSM.
+    /// The request names a derivation path, but HSM keys have no child keys.
     #[error("derivation is not available for keys in an HSM; use path m")]
     HsmPath,
     /// A raw digest for a threshold key: no node could tell what it would sign.
@@ -83,12 +83,12 @@ pub enum ChainError {
     RawNeedsHsm,
     /// Neither a digest nor a digest and a Merkle root.
     #[error(
-        "a raw digest for a Taproot key must be 32 bytes, not all zero, followed by the 32-byte Merkle root if the \
+        "a raw digest for a Taproot key must be 32 bytes long and not all zeros, followed by the 32-byte Merkle root if the \
          output has scripts"
     )]
     RawOutput,
     /// Not 32 bytes, or all of them zero.
-    #[error("a raw digest must be 32 bytes, not all zero")]
+    #[error("a raw digest must be 32 bytes long and not all zeros")]
     RawDigest,
     /// The content is not a canonically encoded list of raw digests.
     #[error("the content is not a valid RawDigestList: {0}")]
@@ -112,7 +112,7 @@ pub enum ChainError {
         /// How many it asks for.
         count: usize,
     },
-    /// The payload names a child that does not descend from the intent's.
+    /// The payload names a derivation path that is not at or below the intent's path.
     #[error("path {path} does not begin with the request's path {account}")]
     OutsideAccount {
         /// The path in the payload.
@@ -123,7 +123,7 @@ pub enum ChainError {
     /// The intent names a chain, but messages are not tied to one.
     #[error("the intent names a chain, but its content is a message; leave the chain empty")]
     MessageForChain,
-    /// Ed25519 would sign a transaction that nobody has decoded.
+    /// A Solana transaction was submitted as other content, so signing it would bypass the rules for transactions.
     #[error(
         "the content is a Solana transaction, so the signature could move the key's funds; \
          sign it as a transaction, with a key for transactions"
@@ -162,10 +162,10 @@ pub enum ChainError {
         main: ExactNetwork,
     },
     /// Content of Bitcoin or Solana was given to a decoder that does not know the key.
-    #[error("the content can only be read together with its key")]
+    #[error("the content can only be read together with its key, because Bitcoin and Solana decoding needs the key's addresses; this is a bug")]
     NeedsWallet,
     /// A signature matches no part of the content, or was made by the wrong key.
-    #[error("a signature does not belong to the content")]
+    #[error("a signature does not belong to the content: it was made for other bytes or by another key; this is a bug")]
     StraySignature,
     /// The text is not a valid EVM address.
     #[error("`{given}` is not an EVM address: {why}")]
@@ -178,7 +178,7 @@ pub enum ChainError {
     /// The bytes are not a valid secp256k1 public key.
     #[error("the public key is not a SEC1 point of secp256k1")]
     PublicKey,
-    /// Numbers that no chain accepts as a signature.
+    /// The signature is malformed or out of range.
     #[error("r, s or the recovery id is out of range, or s is high (EIP-2)")]
     Signature,
 }

@@ -1,4 +1,7 @@
 //! EVM transactions: reads them, says what they do, hashes them for signing, and puts signatures into them.
+//!
+//! A *movement* is one transfer of one asset to one payee. An *attribution* is an ERC-8021 suffix of the call data that
+//! credits the application that built the transaction.
 
 mod call;
 mod fields;
@@ -129,7 +132,7 @@ pub(crate) fn lower_hex(address: Address) -> String {
     hex::encode_prefixed(address)
 }
 
-/// The hash by which a chain knows a signed transaction: `0x` and hex digits.
+/// Returns the transaction hash of a signed transaction: `0x` and hex digits.
 pub fn evm_transaction_hash(signed: &[u8]) -> String {
     alloy_primitives::keccak256(signed).to_string()
 }

@@ -24,7 +24,7 @@
 //! count is required. Other counts and control sums are optional, but must be correct if present.
 //!
 //! **Account identifiers are normalised**, however the file writes them:
-//! [`Account::canonical`](tally_domain::Account::by_one_name). Edition 1 uses them as written.
+//! [`Account::canonical`](tally_domain::Account::canonical). Edition 1 uses them as written.
 //!
 //! **Rejected XML features** are those on which parsers disagree:
 //!
@@ -58,7 +58,7 @@ use tally_domain::facts::{Facts, PaymentFacts};
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Digest, Edition, Scheme};
 
-/// Reads a payment file, whatever signs it, by the newest edition. The bytes to sign are the file's own.
+/// Decodes a payment file into facts under the newest bundle edition, independently of any key or signature scheme.
 ///
 /// # Errors
 /// [`ChainError::Empty`] or [`ChainError::Payment`].

@@ -7,7 +7,7 @@ use tally_domain::{DerivationPath, Digest};
 /// One signature to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
-    /// The child that signs. It is `m` where the payload names none, until [`Jobs::within`] puts in the intent's.
+    /// The derivation path of the signing key. If the payload names none, it is `m` until [`Jobs::within`] substitutes the intent's path.
     pub path: DerivationPath,
     /// The data that the child key signs.
     pub to_sign: ToSign,
@@ -50,7 +50,7 @@ impl Jobs {
         1 + self.rest.len()
     }
 
-    /// The jobs under an intent whose path is `account`: only that key and its descendants sign.
+    /// Checks that every job's path is at or below `account`, the intent's path. A job without a path gets `account`.
     ///
     /// # Errors
     /// [`ChainError::OutsideAccount`].
@@ -112,7 +112,7 @@ impl ToSign {
         }
     }
 
-    /// The scripts that the output commits to, if it is one that does.
+    /// Returns the Merkle root of the Taproot script tree, if there is one.
     pub fn merkle_root(&self) -> Option<Digest> {
         match self {
             Self::Output { merkle_root, .. } => Some(*merkle_root),

@@ -1,4 +1,4 @@
-//! Messages: signed under the EIP-191 prefix by ECDSA, as they are by Ed25519, as a tagged hash by Taproot keys.
+//! Decodes plain messages. An ECDSA key signs the EIP-191 hash, an Ed25519 key signs the bytes unchanged, and a Taproot key signs a BIP-340 tagged hash.
 
 mod readable;
 
@@ -25,7 +25,7 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
 /// The end of the first line of a login (EIP-4361, "Sign-In with Ethereum"). The account is alone on the second.
 const LOGIN: &str = " wants you to sign in with your Ethereum account:";
 
-/// The account that a login names.
+/// Returns the account in a Sign-In with Ethereum message, or `None` for any other message.
 pub(crate) fn login(content: &[u8]) -> Option<&str> {
     let mut lines = std::str::from_utf8(content).ok()?.lines();
     lines.next().filter(|first| first.ends_with(LOGIN))?;

@@ -1,4 +1,7 @@
 //! Facts that depend on the signing key, such as whether the content names the key's own account.
+//!
+//! A *permit* here is a signed token allowance such as ERC-2612, not a Cedar rule. An *authorization* is an EIP-3009
+//! message, and a *login* is a Sign-In with Ethereum message (EIP-4361).
 
 use crate::address::address_of;
 use crate::evm::lower_hex;
@@ -16,7 +19,7 @@ impl Decoded {
     ///
     /// An empty transaction to the sender itself cancels a payment that is stuck, because a chain takes one transaction
     /// of each nonce. A permit, an authorization or a login may name another account than the key's own. It is not
-    /// refused, because the account may be a contract that takes the key's signatures for its own (EIP-1271).
+    /// refused, because the account may be a contract that accepts this key's signatures (EIP-1271).
     #[must_use]
     pub fn sent_by(mut self, edition: Edition, content: &[u8], public_key: impl FnOnce() -> Option<Vec<u8>>) -> Self {
         if edition < Edition::Two {
@@ -60,7 +63,7 @@ fn named_signer(typed: &TypedDataFacts) -> Option<&str> {
     named.filter(|_| names_signer).map(|(_, account)| account.as_str())
 }
 
-/// Both accounts, if they are not the same.
+/// Returns the account that the content names and the key's own address, if they differ.
 fn on_behalf(account: &str, signer: impl FnOnce() -> Option<String>) -> Option<Box<OnBehalf>> {
     let (account, signer) = (lower_hex(parse_evm_address(account).ok()?.into()), signer()?);
     (account != signer).then(|| Box::new(OnBehalf { account, signer }))

@@ -1,7 +1,6 @@
-//! Solana: transactions, and off-chain messages. That chain has no prefix for messages: an Ed25519 signature over bytes
-//! that are a transaction's message moves what the key's address holds, whatever it was meant for.
+//! Solana: transactions, and off-chain messages. Solana signs transactions without a domain-separation prefix. Any signed bytes that parse as a transaction can therefore move the key's funds, even if they were submitted as a plain message.
 //!
-//! `message` reads the frame, `call` one instruction, and `spend` what all of them do with the key's accounts.
+//! `message` parses the wire format, `call` decodes one instruction, and `spend` derives the policy facts from all instructions.
 
 mod address;
 mod call;

@@ -47,7 +47,7 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     let data = TypedData::parse(edition, content)?;
     let caip2 = |id: Option<U256>| id.map_or_else(String::new, |id| format!("eip155:{id}"));
     let (by_id, by_salt) = (caip2(data.domain.chain_id), caip2(data.domain.chain_in_salt()));
-    // If the chain id is in the domain's salt, the intent may name that chain or none. Clients of the first release
+    // If the chain id is in the domain's salt, the intent may name that chain or none. Clients of version 0.1
     // name none.
     let named = by_id == chain || (!by_salt.is_empty() && by_salt == chain);
     if !named || data.domain.chain_id.is_some_and(|id| id.is_zero()) {
@@ -87,7 +87,7 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     Ok(Decoded { facts: Facts::TypedData(facts), jobs: ToSign::Digest(Digest(digest.0)).into(), account_nonce: None })
 }
 
-/// The document, before its message is walked over.
+/// A parsed EIP-712 document whose message has not been validated or hashed yet.
 struct TypedData {
     types: Types,
     primary_type: String,
@@ -106,7 +106,7 @@ impl TypedData {
             return Err(BadTypedData::Other(OtherDocument::X402).into());
         }
         let document = match json::parse(edition, content)? {
-            // As `eth_signTypedData_v4` takes it: a text that has the document in it.
+            // `eth_signTypedData_v4` passes the document as a JSON string that contains JSON.
             Json::Text(inner) => json::parse(edition, inner.as_bytes())?,
             document => document,
         };

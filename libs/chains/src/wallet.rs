@@ -1,5 +1,4 @@
-//! Content that can only be decoded together with the key. Ownership of coins and accounts is derived from the public
-//! root alone, so every node reaches the same result.
+//! Decodes Bitcoin and Solana content, which requires knowing which addresses belong to the signing key. Ownership of coins and accounts is derived from the root public key and chain code alone, so every node reaches the same result.
 
 use crate::chain::chain_for;
 use crate::excerpt::excerpt;
@@ -28,7 +27,7 @@ pub struct Wallet {
 }
 
 impl Wallet {
-    /// The wallet of a key in an HSM, which is one address; `None` if no such chain has the key's scheme.
+    /// The wallet of a key in an HSM, which is one address; `None` if neither Bitcoin nor Solana uses the key's scheme.
     pub fn from_hsm_key(key: &PublicKey) -> Option<Self> {
         let scheme = match key.scheme() {
             HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,
@@ -150,8 +149,7 @@ fn bare(public_key: &[u8]) -> Vec<u8> {
 /// Content with its signatures in it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Assembled {
-    /// The PSBT in its own version; the witness of BIP-322; the transaction of Solana, with zeros where others have yet
-    /// to sign; or the off-chain message behind its signature.
+    /// The signed content. For Bitcoin, it is the PSBT in its original version, or a BIP-322 witness. For Solana, it is the transaction with zeros for missing signatures, or a signature followed by its off-chain message.
     pub payload: Vec<u8>,
     /// The transaction ready to send; empty while a signature is missing, and for messages.
     pub transaction: Vec<u8>,
@@ -183,7 +181,7 @@ pub fn expires(format: WalletFormat, content: &[u8]) -> bool {
     !format.is_message() && chain_for(format.spec().family).expires(content)
 }
 
-/// A memo as facts have it: text as it is, other bytes in hex.
+/// Formats a transaction memo for the policy. Printable UTF-8 is unchanged, and anything else becomes hex.
 pub(crate) fn memo(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.is_empty() && !text.contains(char::is_control) => text.into(),

@@ -3,7 +3,7 @@
 //! Three formats are accepted: the Solidity compiler's output, the `abi` member of a Hardhat or Foundry artifact, and a
 //! list of signatures (the human-readable ABI of ethers).
 //!
-//! Read-only functions are skipped. So are standard functions, because their meaning is fixed.
+//! Read-only functions are skipped. So are standard token functions such as ERC-20's `transfer`, because the nodes decode them without an ABI.
 
 mod kind;
 mod signatures;
@@ -49,7 +49,7 @@ struct Artifact {
     abi: JsonAbi,
 }
 
-/// The name of the ABI in the file of this path.
+/// Returns `NAME` if the path has the form `abi/NAME.json`.
 pub(crate) fn name_of(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("abi/")?.strip_suffix(".json")?)
 }
@@ -129,7 +129,7 @@ impl Function {
     }
 }
 
-/// Reads an ABI in any of its forms.
+/// Parses an ABI in any of the three accepted formats.
 fn parse(file: &str, text: &str) -> Result<JsonAbi, BundleError> {
     let json_error = |e: serde_json::Error| json_error(file, &e);
     if signatures::is_human_readable(text) {

@@ -12,14 +12,14 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Account, Agent, Edition};
 
-/// Fields of payments that nodes of the first release do not know.
+/// Fields of payments that nodes of version 0.1 do not know.
 const EDITION_TWO_FIELDS: [&str; 2] = ["debtor_currency", "banks"];
 
 /// All accounts that a bundle names, and all banks that its rules name. Empty in edition 1, which compares names as
 /// written.
 #[derive(Debug, Default)]
 pub(crate) struct AccountIndex {
-    /// The accounts, by the ending of their numbers.
+    /// The accounts, indexed by the last characters of their account numbers.
     by_suffix: BTreeMap<String, BTreeSet<Account>>,
     /// The BICs of the banks.
     banks: BTreeSet<String>,
@@ -97,8 +97,7 @@ impl AccountIndex {
         std::iter::once(account).filter(|_| !is_replaced).chain(others).collect()
     }
 
-    /// Every name of an account's bank: those that the payment file gives, and BICs in rules whose letters are in its
-    /// IBAN.
+    /// Returns every identifier of an account's bank: those from the payment file, and each BIC in the rules that matches the bank code in the account's IBAN.
     pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
         let by_letters = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
         account.banks(given).into_iter().chain(by_letters).collect()

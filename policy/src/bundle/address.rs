@@ -27,7 +27,7 @@ pub(crate) fn any_address(text: &str) -> Option<String> {
     address_in(Edition::NEWEST, text)
 }
 
-/// An address of a chain that bundles of this edition know.
+/// Normalizes an address. Returns `None` unless it is valid on a chain that this bundle edition supports.
 pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
     let mut families = ChainFamily::ALL.iter().filter(|family| edition >= family.spec().since);
     evm_address(text).or_else(|| families.find_map(|family| family_address(*family, text)))
@@ -74,7 +74,7 @@ pub(crate) fn solana_address(text: &str) -> Option<String> {
     (read? == Ok(32)).then(|| text.into())
 }
 
-/// An EVM address in lower case, as facts have it.
+/// Normalizes an EVM address to lower case, the form used in decoded requests.
 pub(crate) fn evm_address(text: &str) -> Option<String> {
     let digits = text.strip_prefix("0x")?;
     (digits.len() == 40 && digits.bytes().all(|b| b.is_ascii_hexdigit())).then(|| text.to_ascii_lowercase())
@@ -89,7 +89,7 @@ pub(crate) fn has_bad_checksum(text: &str) -> bool {
     !one_case && !checksum_matches(None) && !EIP1191_CHAINS.iter().any(|chain| checksum_matches(Some(*chain)))
 }
 
-/// Reads a payee's address of a TOML file.
+/// Reads a payee's address from a TOML file.
 pub(crate) fn read_any(
     source: &Source<'_>,
     given: &Spanned<String>,
@@ -106,7 +106,7 @@ pub(crate) fn read_any(
     }
 }
 
-/// Reads an EVM address of a TOML file.
+/// Reads an EVM address from a TOML file.
 pub(crate) fn read(
     source: &Source<'_>,
     given: &Spanned<String>,

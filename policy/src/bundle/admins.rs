@@ -1,4 +1,4 @@
-//! Policy admins: who signs the bundle after this one. Part of `roster.toml`.
+//! The admins section of `roster.toml`. The admins that one bundle lists are those who may sign its successor.
 
 use super::parse::{NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
@@ -13,7 +13,7 @@ const ADMINS_MAX: usize = 16;
 /// The admins who can sign the next bundle, and the number of signatures required.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admins {
-    /// Name and key, by the key's text. One person may have several keys and counts once.
+    /// Maps the text form of each public key to the admin's name and the parsed key. An admin with several keys still counts as one signer of a bundle.
     keys: BTreeMap<String, (String, ApproverKey)>,
     /// The admins who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
     keyless: BTreeMap<String, BundleError>,

@@ -125,8 +125,7 @@ impl Assets {
         self.0.get(&(chain.to_owned(), asset.clone()))
     }
 
-    /// How the bundle counts an amount of an asset. `None` if it does not know the asset, or knows it to be of another
-    /// sort: ERC-20 and ERC-721 share functions, and the bundle says which of the two a contract is.
+    /// Looks up an asset and interprets an amount of it. ERC-20 and ERC-721 share function signatures, so if `assets.toml` lists the contract as an NFT collection, the amount of such a call is read as an NFT's ID. Returns `None` if the asset is not listed, or if an NFT operation names a contract that is listed as fungible.
     pub(crate) fn resolve(&self, chain: &str, asset: &AssetRef, amount: Amount) -> Option<AssetAmount<'_>> {
         let known = match asset {
             AssetRef::Native => self.find(chain, asset)?,
@@ -142,7 +141,7 @@ impl Assets {
         Some(AssetAmount { asset: known, amount, item })
     }
 
-    /// How the bundle counts an allowance. One without a limit counts as the largest number.
+    /// Returns the asset and amount of an allowance. An unlimited allowance has the amount `Amount::MAX`.
     pub(crate) fn resolve_allowance(&self, chain: &str, allowance: &Allowance) -> Option<AssetAmount<'_>> {
         match allowance.cap {
             AllowanceCap::UpTo(amount) => self.resolve(chain, &allowance.asset, amount),
@@ -158,14 +157,13 @@ impl Assets {
         self.0.values().any(|a| a.symbol == symbol)
     }
 
-    /// The decimals in which contracts of a chain count the asset of that symbol. If a native coin has a contract too,
-    /// those of the contract.
+    /// The decimals in which contracts of a chain count the asset of that symbol. If a native coin also has an ERC-20 interface (`also`), returns the decimals of that contract.
     pub(crate) fn contract_decimals(&self, chain: &str, symbol: &str) -> Option<u8> {
         let on_chain = self.0.iter().filter(|((c, _), a)| c == chain && a.symbol == symbol);
         on_chain.max_by_key(|((_, asset), _)| *asset != AssetRef::Native).map(|(_, asset)| asset.decimals)
     }
 
-    /// The asset of that symbol on a chain, and its decimals; the native coin where it has a contract, too.
+    /// The asset of that symbol on a chain, and its decimals. If the symbol names both a native coin and its ERC-20 interface, returns the native coin.
     pub(crate) fn by_symbol(&self, chain: &str, symbol: &str) -> Option<(AssetRef, u8)> {
         let ((_, asset), found) = self.0.iter().find(|((c, _), a)| c == chain && a.symbol == symbol)?;
         Some((asset.clone(), found.decimals))
@@ -180,7 +178,7 @@ impl Assets {
         self.0.keys().any(|(c, _)| c == chain)
     }
 
-    /// `symbol on chain` of each.
+    /// Returns a label for each asset, such as `USDC on eip155:1`.
     pub(crate) fn describe(&self) -> Vec<String> {
         let mut all: Vec<_> = self.0.iter().map(|((chain, _), a)| format!("{} on {chain}", a.symbol)).collect();
         let mut seen = BTreeSet::new();

@@ -1,4 +1,7 @@
 //! `console.toml`: each node's console URL, the users' passkeys, and who can see what (docs/operate/console.md).
+//!
+//! In that file, `[pages]` maps node names to console URLs. `pages_needed` is the number of different nodes' consoles
+//! at which a user must sign with a passkey for the signature to count.
 
 mod views;
 
@@ -49,7 +52,7 @@ pub struct Console {
 pub struct EnrolledPasskey {
     /// The holder, who is listed in `groups.toml`.
     pub user: ApproverName,
-    /// Whether it also signs bundles, as the admin of that name.
+    /// Whether the passkey may also sign bundles, for the admin whose name equals `user`.
     pub admin: bool,
     /// A human-readable name for the device.
     pub label: String,
@@ -192,7 +195,7 @@ fn pages(
     Ok(pages)
 }
 
-/// A domain as browsers write it. WebAuthn takes no IP address.
+/// Validates a lower-case DNS name. WebAuthn does not accept an IP address as a relying party ID.
 fn domain(text: &str) -> Option<String> {
     let is_label = |label: &str| {
         let plain = label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
@@ -227,7 +230,7 @@ impl EnrolledPasskey {
         mnemonic(&self.passkey.key.fingerprint())
     }
 
-    /// Its entry in `console.toml`.
+    /// Formats the passkey as a `[[passkey]]` entry for `console.toml`.
     pub fn entry(&self) -> String {
         let Self { user: person, admin, label, passkey } = self;
         format!(

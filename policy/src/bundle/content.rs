@@ -14,7 +14,7 @@ use super::{CONSOLE, NETWORKS, Networks, RiskProviders, SOURCES, risk_providers}
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, parse, roster};
 use crate::error::{BundleError, Problem};
 
-/// Loads the files under the header that admins signed, or under none.
+/// Loads and validates the files. `signed` is the header that the admins signed, or `None` for an unsigned bundle.
 pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, BundleError> {
     check_files(files)?;
     let settings = BundleSettings::load(parse::text(files, BUNDLE)?)?;

@@ -42,7 +42,7 @@ pub(crate) struct Call<'a> {
     pub(crate) value: Amount,
     pub(crate) fee_max: Amount,
     pub(crate) nonce: u64,
-    /// The call's attribution (ERC-8021), if it has one.
+    /// The ERC-8021 suffix of the call data, which credits the application that built the call. Empty if there is none.
     pub(crate) attribution: &'a str,
 }
 
@@ -65,7 +65,7 @@ struct ContractToml {
 }
 
 impl Call<'_> {
-    /// The name of its action.
+    /// Returns the name of the call's Cedar action, `CONTRACT.FUNCTION`.
     pub(crate) fn action(&self) -> String {
         action(self.contract, self.function)
     }
@@ -166,7 +166,7 @@ impl Contracts {
         self.0.values().map(|c| (c.name.clone(), c.abi.functions().count())).collect()
     }
 
-    /// The part of the schema about these contracts.
+    /// Returns Cedar schema text that declares one action for each decodable contract function.
     pub(crate) fn schema(&self) -> String {
         let mut text = String::new();
         for contract in self.0.values() {

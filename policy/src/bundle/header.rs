@@ -26,19 +26,19 @@ pub const TIME_LOCK_MIN_MS: u64 = HOUR_MS;
 /// typo must not exhaust them all.
 pub const VERSION_STEP_MAX: u64 = 16;
 
-/// The only layout of a body that this version reads.
+/// The format number of the encoded `BundleBody`. This software reads no other format.
 pub(super) const FORMAT: u32 = 1;
 
 /// A bundle's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster it is for.
+    /// The cluster that the bundle governs.
     pub cluster: ClusterId,
     /// The version, which is higher than the previous bundle's. The versions of vetoed bundles are skipped.
     pub version: u64,
-    /// Digest of the bundle before it; none for the first.
+    /// The digest of the previous bundle. `None` for the cluster's first bundle.
     pub previous: Option<Digest>,
-    /// When it may be used; none for a bundle that was loaded from a directory, which only development does.
+    /// The validity period. `None` for an unsigned bundle, which is loaded from a directory during development.
     pub validity: Option<Validity>,
     /// The time lock on a permissive change to this bundle.
     pub time_lock_ms: u64,

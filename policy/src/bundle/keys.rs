@@ -54,7 +54,7 @@ fn is_typo(name: &str, other: &str) -> bool {
     near && stem(short) != stem(long)
 }
 
-/// The name without what tells siblings apart: digits, and letters that stand alone, as in `vault-a`.
+/// Removes digits and standalone letters from a name, so that `vault-a`, `vault-b` and `vault-2` have the same stem.
 fn stem(name: &str) -> String {
     let parts = name.split_inclusive(['-', '_', '.']);
     let chars = parts.flat_map(|part| {

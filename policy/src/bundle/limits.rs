@@ -1,4 +1,7 @@
 //! `limits.toml`: velocity limits, which cap activity within a time window regardless of the rule that permits it.
+//!
+//! A *movement* is one transfer of one asset to one payee. The file gives `max` in whole units, such as ETH. It is
+//! converted to integer *accounting units*: the asset's smallest unit on any listed chain, such as wei.
 
 mod applies;
 mod keys;
@@ -33,17 +36,17 @@ const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 
 const ACTION_FORM: &str =
     "it must use a key or cards, like `sign` or `reveal`; only rules control who may create, change or freeze a key";
-const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", greater than zero";
+const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", greater than zero (in ETH or EUR, for example, not wei or cents)";
 const BY_FORM: &str = "`key`, `domain`, `client`, `asset`, `to` or `action`";
 
-/// A limit. A field that it does not name may have any value.
+/// A velocity limit. A scope field that is not set matches every value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) id: LimitId,
     pub(crate) scope: Scope,
     pub(crate) cap: Cap,
     pub(crate) window_ms: u64,
-    /// The fields by which it counts separately.
+    /// The grouping fields. Each combination of their values has its own limit bucket.
     pub(crate) by: Vec<GroupBy>,
 }
 
@@ -81,7 +84,7 @@ impl Scope {
 pub(crate) enum Cap {
     /// An amount in accounting units. Ten to the power of `decimals` of them make one whole unit.
     Amount { units: u128, decimals: u8 },
-    /// This many movements, cards, or requests that move nothing.
+    /// A number of operations. Each movement and each card counts as one, and so does a request that moves no value.
     Count(u64),
 }
 
@@ -95,7 +98,7 @@ impl Cap {
     }
 }
 
-/// A field by which a limit can count.
+/// A request field that can split a limit into separate buckets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupBy {
     Key,

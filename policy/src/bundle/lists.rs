@@ -43,12 +43,12 @@ const NAME_MAX_CHARS: usize = 140;
 /// A name with no letters and at least this many digits is taken for an account number.
 const NUMBER_DIGITS: usize = 8;
 
-/// The name of the list in the file of this path.
+/// Returns `NAME` if the path has the form `lists/NAME.txt`.
 pub(crate) fn name_of(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
 }
 
-/// All lists of a bundle, and the names in them.
+/// Loads all lists of a bundle, and the payee names that they contain.
 pub(crate) fn load_all(
     files: &BTreeMap<String, Vec<u8>>,
     warnings: &Warnings,
@@ -119,7 +119,7 @@ impl File<'_> {
         Ok(entries)
     }
 
-    /// The entry of a line, and its name where it has one; either may come first.
+    /// Extracts the address or account from a line's fields, and the payee name if present. They may be in either order.
     fn entry<'a>(&self, fields: &[Field<'a>]) -> Result<(ListEntry, Option<Field<'a>>), BundleError> {
         let found = fields.iter().enumerate().find_map(|(at, (byte, text))| Some((at, *byte, *text, self.read(text)?)));
         let Some((at, byte, given, entry)) = found else { return Err(self.invalid_entry_error(fields)) };
@@ -197,12 +197,12 @@ impl File<'_> {
 }
 
 impl ListEntry {
-    /// Reads an address or an account as facts write it.
+    /// Reads an address or an account in the normalized form used in decoded requests.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         any_address(text).map(Self::Address).or_else(|| Account::parse(text).map(Self::Account))
     }
 
-    /// The address or account as facts write it.
+    /// The address or account in the normalized form used in decoded requests.
     pub(crate) fn as_str(&self) -> &str {
         match self {
             Self::Address(address) => address,

@@ -1,4 +1,4 @@
-//! `networks.toml`: the one network that a key belongs to, and what it accepts there. A key that the file does not name
+//! `networks.toml`: binds a key to one blockchain network, and sets its fee caps and trusted third-party accounts there. A key that the file does not name
 //! signs for the main networks of Bitcoin and Solana, and for any EVM chain, whose transactions name their chain.
 
 use super::address::solana_address;
@@ -32,7 +32,7 @@ pub(crate) struct KeyNetwork {
     pub(crate) max_fee_rate: Option<u64>,
     /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
-    /// Owners of token accounts that are programs' addresses, such as the vault of a multisig program.
+    /// The program-derived addresses that may receive SPL tokens although they have no private key, such as the vault of a multisig program.
     pub(crate) program_owners: BTreeSet<String>,
 }
 

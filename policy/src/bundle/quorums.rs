@@ -1,4 +1,6 @@
 //! `@approvals("2 of treasury, 1 of risk")`: the number of approvers required from each group.
+//!
+//! A *quorum* here counts approvers, not nodes. A *seat* is one required approval: `2 of treasury` has two seats.
 
 use super::groups::Groups;
 use super::parse::valid_name;
@@ -57,7 +59,7 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
     }
 }
 
-/// Returns the number of approvals that each group still owes, given those in `approved`.
+/// Returns the number of approvals that are still needed from each group, given those in `approved`.
 ///
 /// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to seats by
 /// augmenting paths (Kuhn's algorithm for bipartite matching).

@@ -1,6 +1,6 @@
 //! `sources.toml`: the risk providers, such as a risk engine, whose signed attestations rules may read.
 
-use super::parse::{self, NAME_FORM, Source as File};
+use super::parse::{self, NAME_FORM, Source};
 use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +91,7 @@ pub(crate) fn load(
     if warnings.edition() < Edition::Two {
         return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
     }
-    let (rows, file) = (parse::toml::<ProvidersToml>(file, text)?.source, File { file, text });
+    let (rows, file) = (parse::toml::<ProvidersToml>(file, text)?.source, Source { file, text });
     if let Some(row) = rows.get(RISK_PROVIDERS_MAX) {
         return Err(file
             .error(&row.name, Problem::TooLarge { what: "the number of risk providers", limit: RISK_PROVIDERS_MAX }));
@@ -112,7 +112,7 @@ fn provider_name(text: &str) -> Option<RiskProviderName> {
     RiskProviderName::parse(text).ok().filter(|_| is_identifier && !RESERVED_NAMES.contains(&text))
 }
 
-fn source(file: &File<'_>, row: &ProviderToml, roster_keys: &BTreeSet<String>) -> Result<RiskProvider, BundleError> {
+fn source(file: &Source<'_>, row: &ProviderToml, roster_keys: &BTreeSet<String>) -> Result<RiskProvider, BundleError> {
     let missing = |what, want| Problem::Value { what, given: row.name.get_ref().clone(), want };
     if !(1..=KEYS_MAX).contains(&row.keys.get_ref().len()) {
         return Err(file.error(&row.keys, missing("risk provider", "it needs 1 to 4 `keys`")));
@@ -143,7 +143,7 @@ fn source(file: &File<'_>, row: &ProviderToml, roster_keys: &BTreeSet<String>) -
 }
 
 fn names<T: FromStr + Ord>(
-    file: &File<'_>,
+    file: &Source<'_>,
     given: &[Spanned<String>],
     what: &'static str,
 ) -> Result<BTreeSet<T>, BundleError> {
@@ -151,7 +151,7 @@ fn names<T: FromStr + Ord>(
 }
 
 impl RiskProvider {
-    /// The type of its record in Cedar's schema.
+    /// Returns the Cedar type of `context.NAME`, the record through which rules read this provider's attestation.
     pub(crate) fn record_type(&self) -> String {
         let score = if self.max_score.is_some() { ", score: Long" } else { "" };
         let verdict = if self.verdicts.is_empty() { "" } else { ", verdict: String" };

@@ -1,4 +1,8 @@
 //! `roster.toml`: the cluster's nodes, clients and admins. Names, keys and TLS certificates must be unique (S-3.20).
+//!
+//! `[voting]` sets the failures that a quorum tolerates: `faulty` malicious nodes, plus `restored` nodes that have lost
+//! votes in a restore from backup. Each `[[earlier]]` entry records a previous set of voting nodes, so that their
+//! quorum certificates can still be verified.
 
 mod edit;
 

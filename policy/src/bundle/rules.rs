@@ -78,9 +78,9 @@ pub struct Rule {
     pub text: String,
     /// The rule as Cedar JSON, without annotations.
     pub ast: serde_json::Value,
-    /// Its scope's number in [`Scopes`].
+    /// The index in [`Scopes`] of the rule's scope: its constraints on principal, action and resource.
     scope: usize,
-    /// The numbers of its conditions in [`Conditions`], in its order.
+    /// The indices in [`Conditions`] of the rule's conditions, in source order.
     conditions: Vec<usize>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Evaluation<'a> {
     pub(crate) errors: Vec<String>,
     /// The rules that read a missing attestation, in file order, each with the risk provider's name.
     pub(crate) missing_attestation: Vec<(&'a Rule, String)>,
-    /// Numbers of the scopes that match.
+    /// The indices of the scopes that match.
     scopes: BTreeSet<usize>,
 }
 
@@ -178,7 +178,7 @@ impl Rules {
         &self.list
     }
 
-    /// A rule's conditions in its author's words.
+    /// Returns the source text of each of a rule's conditions.
     pub(crate) fn conditions_of(&self, rule: &Rule) -> Vec<&str> {
         rule.conditions.iter().map(|number| self.conditions.display(*number)).collect()
     }
@@ -298,7 +298,7 @@ impl Rule {
         risk_providers::tests_presence(&self.ast)
     }
 
-    /// Whether its scope has an action that uses keys, and this key.
+    /// Whether the rule's scope covers `key` and names an action that uses a key, such as `sign` or `wrap`.
     fn may_use(&self, key: &str) -> bool {
         let named = |kind: &str, part: &str| {
             self.ast.get(part).map(|scope| references::entity_ids(kind, scope)).unwrap_or_default()
@@ -444,7 +444,7 @@ fn check_references(
     for (draft, rule) in drafts.iter().zip(&rules) {
         for finding in references::findings(rule, &definitions) {
             let at = source::literal(draft.tokens, &finding.literal).unwrap_or(draft.start);
-            // A name with such a character looks like one that exists.
+            // An invisible or lookalike character makes an unknown name look like a known one, so report the character.
             let confusable = confusable_character(&finding.literal).filter(|_| finding.error_since.is_some());
             let error = file.error(
                 at,

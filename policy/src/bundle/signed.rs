@@ -28,11 +28,11 @@ pub enum Trust<'a> {
     /// ended by now.
     Voted(&'a Bundle),
     /// This node has verified it before, and stored its digest where nobody else can write. Signatures and time are not
-    /// checked again. An expired bundle decides nothing, but the next bundle still chains to it.
+    /// checked again. An expired bundle permits only freezes and vetoes, but the next bundle still chains to it.
     Reopened(Digest),
 }
 
-/// A bundle in its envelope. The signatures are unverified until `open` is called.
+/// A bundle in its envelope. The signatures are unverified until [`SignedBundle::verify`] is called.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct SignedBundle {
@@ -101,7 +101,7 @@ impl SignedBundle {
     /// consoles.
     ///
     /// # Errors
-    /// [`BundleVerifyError::Signature`] when a signature is by none of them or does not verify.
+    /// [`BundleVerifyError::Signature`] when a signature was not made by one of the `admins`, or does not verify.
     pub fn signers(&self, admins: &Admins) -> Result<BTreeSet<String>, BundleVerifyError> {
         let name = |s: &Signature| {
             let invalid = || BundleVerifyError::Signature { key: s.key_id.clone() };
@@ -181,7 +181,7 @@ impl SignedBundle {
 }
 
 impl Bundle {
-    /// Whether it may be used at this moment; a bundle from a directory always may.
+    /// Checks that `now` is within the bundle's validity period. An unsigned bundle has none, and always passes.
     ///
     /// # Errors
     /// [`BundleVerifyError::NotYetValid`], [`BundleVerifyError::Expired`].
@@ -203,7 +203,7 @@ impl From<BundleError> for BundleVerifyError {
     }
 }
 
-/// Reads a body strictly. The layout of a later version has an error of its own.
+/// Decodes the envelope's payload, and requires its canonical encoding. An unknown format number gives a distinct error.
 fn body(payload: &[u8]) -> Result<BundleBody, BundleVerifyError> {
     let body = BundleBody::decode(payload).map_err(|_| BundleVerifyError::NotCanonical)?;
     if body.format != FORMAT {

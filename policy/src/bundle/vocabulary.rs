@@ -24,8 +24,7 @@ const FIRST_NON_SIGNING_ACTION: &str = "action \"create_key\"";
 /// The field that every context has.
 const NOW: &str = "now: Now";
 
-/// The methods that facts have: functions that are called, and types of typed data. `transfer` is for native coins,
-/// too. Coins that are sent along with a call have the method of the call.
+/// The built-in values of the `method` field in rules: contract function names and EIP-712 type names. A plain payment in the native coin also has the method `transfer`. Native coins attached to a contract call have that call's method.
 pub(crate) const METHODS: &[&str] = &[
     "transfer",
     CANCEL_NONCE,
@@ -140,7 +139,7 @@ impl Vocabulary {
         self.schema.actions().any(|action| *action == self.action(name))
     }
 
-    /// Whether an account is in a list of these entities.
+    /// Whether the named list contains the bank account, according to the bundle's Cedar `entities`.
     pub(crate) fn has_account(&self, entities: &Entities, list: &str, account: &str) -> bool {
         entities.is_ancestor_of(&uid(&self.list, list), &self.account(account))
     }
@@ -182,7 +181,7 @@ fn uid(kind: &EntityTypeName, id: &str) -> EntityUid {
     EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
 }
 
-/// The exact integer and transaction-wide fields of `context.tx`. Nodes of the first release do not know them.
+/// The exact integer and transaction-wide fields of `context.tx`. Nodes of version 0.1 do not know them.
 pub(crate) const EXACT_FIELDS: [&str; 10] = [
     "units",
     "total_units",

@@ -1,4 +1,4 @@
-//! Warnings about mistakes in a bundle that nodes of the first release accept silently.
+//! Warnings about mistakes in a bundle that nodes of version 0.1 accept silently.
 
 use crate::error::BundleError;
 use std::cell::RefCell;

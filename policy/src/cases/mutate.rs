@@ -1,5 +1,8 @@
 //! Mutation testing for policies: finds thresholds that could change without failing any case. Each number is moved one
 //! step up and one step down, and all cases are run again.
+//!
+//! A *threshold* here is a number in a rule or velocity limit, not a key's signing threshold. A *case* is one of the
+//! bundle's test cases in `tests/*.case.toml`.
 
 use super::Case;
 use crate::bundle::rules::rule_numbers;

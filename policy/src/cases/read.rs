@@ -1,4 +1,4 @@
-//! Parses test cases strictly, because a partly understood case could pass for the wrong reason.
+//! Parses a bundle's test cases (`tests/*.case.toml`) strictly, because a partly understood case could pass for the wrong reason.
 
 mod attestations;
 mod evm;
@@ -178,7 +178,7 @@ impl Reader<'_> {
         let read = |s: &str| verdicts.into_iter().find(|verdict| *verdict == s);
         let want_reason = "an error code, such as `VELOCITY_LIMIT`";
         let rule = |rule: &Spanned<String>| {
-            // A permit of several movements names several rules.
+            // A request with several transfers may be permitted by several rules, whose IDs are joined by commas.
             let exist = rule.get_ref().split(',').all(|id| self.bundle.rules().any(|(known, _)| known == id));
             let known = "rules are defined in policy.cedar";
             if exist { Ok(rule.get_ref().clone()) } else { Err(self.unknown(rule, "rule", known)) }
@@ -329,7 +329,7 @@ impl Reader<'_> {
             (Backing::Threshold, Some(t), Some(n), None) => {
                 let threshold = Threshold::new(*t.get_ref(), *n.get_ref()).map_err(|_| {
                     let given = format!("{} of {}", t.get_ref(), n.get_ref());
-                    self.source.error(t, Problem::Value { what: "threshold", given, want: "t of n with 2t > n" })
+                    self.source.error(t, Problem::Value { what: "threshold", given, want: "t of n with 2t > n, so that signing needs a majority" })
                 })?;
                 let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| Scheme::parse(s).ok())?;
                 Ok(KeyShape::Threshold(KeySpec { scheme, threshold, purpose }))

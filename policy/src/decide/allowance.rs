@@ -1,4 +1,4 @@
-//! Decides about allowances, which let others move value, and about typed data.
+//! Evaluates the policy for allowances, which let others move value, and for EIP-712 typed data.
 
 use super::exact::ExactFields;
 use super::{Decision, Denial, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
@@ -37,7 +37,7 @@ impl Evaluator<'_> {
 
     /// Decides typed data. If it moves value, it is decided as a movement without a fee, because the submitter pays the
     /// fee. Each allowance is decided separately, and all must be permitted. Any other typed data, including the
-    /// cancellation of an authorization, is decided by its domain.
+    /// cancellation of an authorization, is decided under the action `sign_typed_data`.
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let exact = ExactFields::for_evm([movement.amount].into_iter(), 1, 0.into());
@@ -94,8 +94,7 @@ impl Evaluator<'_> {
         )
     }
 
-    /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, but a forbid of
-    /// allowances applies to it too. Its amount counts as unlimited, unless it is zero.
+    /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, so it needs a `sign_opaque` permit, but a forbid for `sign_allowance` also applies. Its amount counts as unlimited, unless it is zero.
     fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &OpaqueFacts) -> Decision {
         if self.bundle.edition() == Edition::One {
             return self.opaque(unknown);

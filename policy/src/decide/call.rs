@@ -1,4 +1,4 @@
-//! Calls of contracts whose ABI the bundle has.
+//! Evaluates the policy for calls to EVM contracts whose ABI is in the bundle.
 
 use super::{Decision, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
@@ -8,7 +8,7 @@ use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Amount, AssetRef, Movement, TransactionFacts};
 
 impl Evaluator<'_> {
-    /// Decides a contract call. The call is one action, and any native coin sent with it is a movement. Both must be
+    /// Decides a contract call. The call is one action, and any native coin sent with it is evaluated as a transfer to the contract. Both must be
     /// permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
         let Some(native) = self.native(call.chain) else {
@@ -49,7 +49,7 @@ impl Evaluator<'_> {
             Value::Bool(b) => RestrictedExpression::new_bool(*b),
             Value::Long(n) => RestrictedExpression::new_long(*n),
             Value::Units { amount, symbol, decimals } => match decimal("amount", amount, symbol, *decimals) {
-                // Contracts take the largest number for "all" (Aave's `withdraw`, for one). Rules see it as an
+                // Some contracts interpret the maximum `uint256` as "the whole balance" (Aave's `withdraw`, for one). Rules see it as an
                 // unlimited amount, so that a rule that bounds the argument does not permit it.
                 Err(_) if *amount == Amount::MAX => RestrictedExpression::new_decimal(DECIMAL_MAX),
                 other => other?,

@@ -1,5 +1,8 @@
 //! The exact integer fields that rules see for a movement and its transaction. Cedar's `decimal` has only four places,
 //! which is a resolution of 10,000 satoshis.
+//!
+//! A *movement* is one transfer of one asset to one payee. Amounts here are in the asset's smallest units. `durable`
+//! means that a Solana transaction uses a durable nonce, and so does not expire.
 
 use super::{Fields, text};
 use crate::bundle::vocabulary::EXACT_FIELDS;

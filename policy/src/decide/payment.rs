@@ -1,4 +1,7 @@
 //! Decides bank payment files.
+//!
+//! An *alias* is another identifier in the bundle that may denote the same bank account, such as the same account
+//! number with a BIC instead of a clearing number.
 
 mod record;
 

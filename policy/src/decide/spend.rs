@@ -19,7 +19,7 @@ const FEE_RATE_MAX: u64 = 1_000;
 const FEE_LAMPORTS: u64 = 10_000_000;
 
 impl Evaluator<'_> {
-    /// Refuses content for another network than the key's.
+    /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry may use every EVM chain, but only the main networks of Bitcoin and Solana.
     pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denial>> {
         let (key, requested) = (self.key, facts.chain());
         let key_chain = match (self.bundle.networks.get(key), ExactNetwork::of_chain(requested)) {
@@ -34,7 +34,7 @@ impl Evaluator<'_> {
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
-    /// Decides each payout separately, and all must be permitted. A transaction without payouts is evaluated once, with
+    /// Decides each payout (a payment to another party) separately, and all must be permitted. A transaction without payouts is evaluated once, with
     /// a zero amount and no payee.
     pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
         let defaults = KeyNetwork::default();

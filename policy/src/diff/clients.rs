@@ -1,4 +1,4 @@
-//! Changes of clients.
+//! Compares the clients in two bundles' rosters, and classifies each change as restrictive or permissive.
 
 use super::name_use::{NameUse, SetName};
 use super::protective_rights::ProtectiveRights;
@@ -58,7 +58,7 @@ fn changed(
         all.push(change(Permissive, "the client's intent key has changed".into()).with(keys.0, keys.1));
     }
     let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
-    // This may be the key used for monitoring, while the client's other key is locked in a safe.
+    // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.
     let lost = |key: &&String| change(Restrictive, format!("TLS key {key} is removed")).revoking(rights.held_by(id));
     all.extend((&before - &after).iter().map(lost));
     all.extend((&after - &before).iter().map(|key| change(Permissive, format!("TLS key {key} is added"))));

@@ -1,4 +1,4 @@
-//! Changes to console URLs, passkeys and views.
+//! Compares `console.toml` in two bundles: console URLs, passkeys and views (grants of read access to user groups). Removals are restrictive, and additions are permissive.
 
 use super::{Change, Direction};
 use crate::bundle::{CONSOLE, Console, EnrolledPasskey, View};

@@ -1,4 +1,4 @@
-//! Changes of limits.
+//! Compares the velocity limits of two bundles, and classifies each change as restrictive or permissive.
 
 use super::{Change, Direction};
 use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, span_words};

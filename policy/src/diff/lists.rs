@@ -1,4 +1,4 @@
-//! Changes of lists.
+//! Compares the payee lists of two bundles. A change can be restrictive only if it adds to a list that is used solely as a deny-list, or removes from one that is used solely as an allow-list.
 
 use super::name_use::{NameUse, SetName};
 use super::protective_rights::ProtectiveRights;
@@ -6,7 +6,7 @@ use super::{Change, Direction, join_first};
 use crate::bundle::{Bundle, ListEntry, Lists};
 use std::collections::BTreeSet;
 
-/// Where changes of names are reported: a payee has one name in all lists.
+/// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
 const LISTS: &str = "lists";
 
 pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {

@@ -15,13 +15,13 @@ pub(super) enum SetName<'a> {
 /// How all rules together use a list or group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NameUse {
-    /// By no rule.
+    /// No rule uses the list or group.
     Unused,
-    /// Only by permits that require membership. Removing an entry permits less.
+    /// It is used only by permits that require membership. Removing an entry permits less.
     Allow,
-    /// Only by forbids that require membership. Adding an entry forbids more.
+    /// It is used only by forbids that require membership. Adding an entry forbids more.
     Deny,
-    /// By both, under negation, or in a way that this analysis does not follow.
+    /// It is used by both permits and forbids, under negation, or in a way that this analysis does not follow.
     Mixed,
 }
 
@@ -62,7 +62,7 @@ fn by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
         _ => Polarity::Other,
     };
     let used = |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition));
-    // The scope comes first. It holds only for clients that are in the group.
+    // A group in the rule's `principal` scope is a positive use, because the scope matches only its members.
     let scope =
         mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
     let polarities: Vec<Polarity> = scope.chain(conditions.iter().flat_map(used)).collect();

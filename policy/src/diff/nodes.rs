@@ -1,4 +1,4 @@
-//! Changes to nodes. They are not time-locked; each operator confirms them manually instead.
+//! Compares the nodes in two bundles' rosters. Changes to nodes are not time-locked; each operator confirms them manually instead.
 
 use super::{Change, Direction, changes};
 use crate::bundle::{Bundle, ROSTER};
@@ -6,8 +6,7 @@ use crate::error::BundleVerifyError;
 use tally_domain::quorum;
 use tally_domain::roster::{Roster, RosterNode};
 
-/// Returns a bundle's change to the nodes, if it is allowed. Such a bundle must change nothing else, so that the
-/// operators' consent cannot carry other changes.
+/// Returns a bundle's change to the nodes, if it is allowed. Such a bundle must change nothing else, because other changes would otherwise bypass the time lock along with it.
 ///
 /// # Errors
 /// [`BundleVerifyError::Nodes`], [`BundleVerifyError::MixedNodeChange`].

@@ -1,4 +1,4 @@
-//! Changes of who approves requests, and of who signs bundles.
+//! Compares the approvers and admins of two bundles, and classifies each change as restrictive or permissive. An approver who is listed as *operating* a client may not approve that client's requests.
 
 use super::{Change, Direction};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};

@@ -1,7 +1,7 @@
 //! Tracks the two protective rights: to freeze, and to veto a time-locked bundle.
 //!
 //! If a restrictive bundle could remove them immediately, the next bundle could permit everything with nobody left to
-//! veto it. So a change that may remove either right from a client is time-locked, and names the client.
+//! veto it. So a change that may remove either right from a client is time-locked, and its description names the client.
 
 use super::name_use::SetName;
 use super::static_match::{Holds, rule_matches};

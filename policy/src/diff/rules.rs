@@ -1,4 +1,4 @@
-//! Changes of rules.
+//! Compares the Cedar rules of two bundles by ID, and classifies each change as restrictive or permissive.
 
 use super::protective_rights::ProtectiveRights;
 use super::static_match::can_fail;

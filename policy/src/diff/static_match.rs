@@ -5,7 +5,7 @@ use crate::bundle::rules::Rule;
 use serde_json::Value;
 use tally_domain::roster::RosterClient;
 
-/// Whether something holds, whatever the facts are. `Always` and `Never` also say that evaluating it cannot fail.
+/// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say that evaluating it cannot fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holds {
     Always,
@@ -38,9 +38,7 @@ pub(super) fn can_fail(ast: &Value) -> bool {
     }
 }
 
-/// Adds one part to those that are evaluated before it. Returns whether they hold together, and whether one of them can
-/// fail. Cedar evaluates nothing after a part that does not hold, so an error before it counts and one after it does
-/// not.
+/// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a false `before` always gives `Never`. A false `part` gives `Never` only if `before` cannot fail.
 fn and((before, failing): (Holds, bool), (part, fails): (Holds, bool)) -> (Holds, bool) {
     let both = match (before, part) {
         (Never, _) => Never,
@@ -99,7 +97,7 @@ impl PartialRequest<'_> {
         match operator.as_str() {
             "Value" => operands.as_bool().map_or(Maybe, from_bool),
             "&&" => and(holds(left), holds(right)).0,
-            // By De Morgan: one of both holds unless neither does.
+            // De Morgan's law: `a || b` equals `!(!a && !b)`.
             "||" => {
                 let neither = |(result, fails)| (not(result), fails);
                 not(and(neither(holds(left)), neither(holds(right))).0)

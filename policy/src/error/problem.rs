@@ -74,10 +74,10 @@ pub enum Problem {
         what: &'static str,
         /// The name.
         name: String,
-        /// Where such names come from.
+        /// A hint that says where valid names are defined.
         known: &'static str,
     },
-    /// Written for a later version.
+    /// The bundle's edition is newer than this software supports.
     #[error("the policy uses bundle edition {edition}, but this program supports up to {known}; upgrade this program")]
     NewerEdition {
         /// The bundle's edition.
@@ -275,13 +275,13 @@ pub enum Problem {
          contain commas"
     )]
     Columns,
-    /// A second contract of a native coin, given only in part or in the wrong row.
+    /// Only one of `also` and `also_decimals` is set, or they are set on an asset that is not a native coin.
     #[error(
         "`also` names a contract that moves the same balance as a native coin; set it in the coin's own entry, \
          together with `also_decimals`, the contract's decimals"
     )]
     InvalidAlso,
-    /// Something that nodes of the first release do not read.
+    /// Something that nodes of version 0.1 do not read.
     #[error("{what} requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
     NeedsEditionTwo {
         /// The feature.
@@ -325,7 +325,7 @@ pub enum Problem {
         /// The action.
         action: String,
     },
-    /// A quorum that nobody could ever meet.
+    /// A rule requires more approvals from a group than the group has members.
     #[error(
         "group `{group}` has {persons} approvers, fewer than the {needed} that the rule needs; add approvers or \
          require fewer"
@@ -338,7 +338,7 @@ pub enum Problem {
         /// The size of the group.
         persons: usize,
     },
-    /// Quorums that nobody could ever meet together.
+    /// A rule requires approvals from overlapping groups that have too few distinct members.
     #[error(
         "`{approvals}` needs more approvers than its groups have together; an approver in two groups counts for only \
          one of them"
@@ -390,7 +390,7 @@ pub enum Problem {
         /// The asset's decimals.
         decimals: u8,
     },
-    /// A case that asks for nothing, or for two things.
+    /// A test case specifies no action, or more than one.
     #[error(
         "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, \
          `message`, `raw`, `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and \

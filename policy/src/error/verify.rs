@@ -9,7 +9,7 @@ use tally_domain::{ClusterId, Digest, UnixMillis};
 #[non_exhaustive]
 pub enum BundleVerifyError {
     /// The input is too large to be a signed bundle.
-    #[error("the signed bundle is larger than {limit} bytes")]
+    #[error("the signed bundle is larger than {limit} bytes; check that this is the right file, or shorten its lists")]
     Oversized {
         /// The limit.
         limit: usize,
@@ -47,14 +47,14 @@ pub enum BundleVerifyError {
     /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadRosterChange),
-    /// It changes nodes and something else.
+    /// The bundle combines a change to the nodes with another change.
     #[error(
         "a bundle that changes nodes must change nothing else; move this change to the next bundle: {file}: {words}"
     )]
     MixedNodeChange {
         /// The file of the first other change.
         file: String,
-        /// That change.
+        /// A description of the first other change.
         words: String,
     },
     /// The bundle has expired.
@@ -69,7 +69,7 @@ pub enum BundleVerifyError {
         /// The start of the validity period.
         not_before: UnixMillis,
     },
-    /// Valid for too long, or never.
+    /// The validity period is empty or too long.
     #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {}", format_duration(*.ms), format_duration(*.most_ms))]
     Validity {
         /// The length of the validity period.
@@ -77,7 +77,7 @@ pub enum BundleVerifyError {
         /// The limit.
         most_ms: u64,
     },
-    /// Another bundle of the active version.
+    /// The bundle has the same version as the active one, but a different digest.
     #[error(
         "a different bundle with version {version} is already active ({active}), so this one is a fork; use a higher \
          version"
@@ -121,7 +121,7 @@ pub enum BundleVerifyError {
         found: ClusterId,
     },
     /// The bundle does not have the expected digest.
-    #[error("the bundle has digest {found}, not {expected}")]
+    #[error("the bundle has digest {found}, not {expected}; check that this is the intended bundle file")]
     OtherDigest {
         /// The expected digest.
         expected: Digest,

@@ -1,4 +1,4 @@
-//! Summaries of allowances and typed data.
+//! Describes allowances and EIP-712 typed data for approvers. They sign this text, so its wording can change only with a new bundle edition. In it, "pieces" are NFTs, and "handed in" means submitted to the chain.
 
 use super::{amount_of, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;

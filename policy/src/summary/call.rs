@@ -1,4 +1,4 @@
-//! Summaries of calls to contracts whose ABI is in the bundle.
+//! Builds the text that approvers read for calls to contracts whose ABI is in the bundle.
 
 use super::{amount_of, attribution_suffix, sanitize};
 use crate::bundle::{Bundle, Call, Value};

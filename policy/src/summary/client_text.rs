@@ -17,7 +17,7 @@ const HEX_DISPLAY_MAX_BYTES: usize = 64;
 pub struct ClientText<'a> {
     /// The message that is to be signed, if it is one.
     pub message: Option<&'a [u8]>,
-    /// Why rules do not take the message for text, if they do not.
+    /// The reason why rules see `context.message.text` as false, such as invalid UTF-8.
     pub why_not_text: Option<String>,
     /// The intent's human-readable note.
     pub note: &'a str,
@@ -49,7 +49,7 @@ impl ClientText<'_> {
     }
 }
 
-/// Each line of a text with a mark before it, and a note about its line ends, which cannot be seen.
+/// Prefixes each line with `>`. Adds a note if the text uses CR LF or ends with a newline, because neither is visible.
 fn quoted(text: &str) -> String {
     let is_crlf = text.contains("\r\n") && !text.replace("\r\n", "").contains(['\r', '\n']);
     let end = if is_crlf { "\r\n" } else { "\n" };

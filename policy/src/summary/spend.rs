@@ -1,5 +1,8 @@
 //! Summaries of Bitcoin and Solana transactions. Totals come first, because the audit log stores only the start of a
 //! long summary.
+//!
+//! Approvers sign this text, so its wording can change only with a new bundle edition. In it, a "coin" is a Bitcoin
+//! input, and amounts that "stay with the key" are change or other payments to the key's own addresses.
 
 use super::{amount_of, payee_suffix, sanitize};
 use crate::bundle::Bundle;

@@ -22,7 +22,7 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Decides now whether to detach the content, because risk providers sign that choice. Leaves space for their
+    /// Decides now whether to detach the content (send it separately from the intent), because that affects the digest that risk providers sign. Leaves space for their
     /// attestations.
     pub(super) fn new(mut intent: Intent) -> Result<Self, ClientError> {
         if intent.action != Action::Sign {

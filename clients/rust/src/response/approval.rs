@@ -1,4 +1,6 @@
 //! Requests that are pending approval, as one node reports them.
+//!
+//! Fields described as "empty in lists" are filled in only when a single request is fetched.
 
 use super::BadField;
 use tally_domain::dsse::VerifyingKey;
@@ -30,7 +32,7 @@ pub struct PendingInfo {
     pub expires_at: UnixMillis,
     /// The node that leads the request once it has enough approvals.
     pub owner: NodeName,
-    /// How many nodes sign.
+    /// The number of nodes needed to sign the request.
     pub signers: u32,
     /// `waiting`, `approved`, `rejected`, `denied`, `cancelled` or `expired`.
     pub state: String,
@@ -46,7 +48,7 @@ pub struct PendingInfo {
     pub said: Vec<ApprovalInfo>,
     /// The eligible approvers, with their keys. Empty in lists.
     pub approvers: Vec<(ApproverName, Vec<VerifyingKey>)>,
-    /// The operators of the requesting client, with their keys. They may not decide on the request. Empty in lists.
+    /// The approvers who operate the requesting client, with their keys. They may not approve or reject the request. Empty in lists.
     pub initiators: Vec<(ApproverName, Vec<VerifyingKey>)>,
 }
 

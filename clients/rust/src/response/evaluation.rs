@@ -1,4 +1,6 @@
 //! Policy decisions on requests, under the active bundle, earlier bundles or drafts.
+//!
+//! Limit amounts are in *accounting units*: the asset's smallest units, such as wei, or a number of operations.
 
 use super::bundle::name;
 use super::{BadField, non_empty};
@@ -41,7 +43,7 @@ pub struct LimitChargeInfo {
     pub limit: String,
     /// The field values that identify the bucket.
     pub by: Vec<(String, String)>,
-    /// The number of decimals in a whole unit. `None` if the limit counts movements and requests.
+    /// The asset's decimal places: with 6, an amount of 1,500,000 means 1.5. `None` if the limit counts operations.
     pub decimals: Option<u8>,
     /// The amount that the request is charged.
     pub amount: u128,
@@ -94,7 +96,7 @@ pub struct DecisionInfo {
     pub reason: Option<String>,
     /// The request as the node decoded it.
     pub summary: String,
-    /// The rule that decided or came nearest. Only auditors are given this and the next three.
+    /// The deciding rule, or the closest near miss. Only auditors receive `rule`, `condition`, `again` and `limits`.
     pub rule: Option<String>,
     /// Its first condition that did not hold.
     pub condition: Option<String>,
@@ -118,7 +120,7 @@ pub struct LoggedApproval {
     pub leaf: u64,
     /// The bundle under which it was signed.
     pub bundle: Digest,
-    /// Why it does not count; `None` if it does.
+    /// The reason why the approval or rejection is no longer valid. `None` if it still counts.
     pub void: Option<String>,
 }
 

@@ -7,7 +7,7 @@ use tally_proto::v1;
 /// A freeze in force.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreezeInfo {
-    /// Its name.
+    /// The freeze's identifier: the node that imposed it, and an ID.
     pub name: FreezeName,
     /// The frozen scope: one key or the whole cluster.
     pub scope: Scope,
@@ -31,7 +31,7 @@ pub struct Acknowledgements {
 pub struct Frozen {
     /// The freeze.
     pub freeze: FreezeInfo,
-    /// The rule that permitted it; `None` if the same intent had frozen before.
+    /// The rule that permitted it; `None` if this call was a retry of an intent that had already imposed the freeze.
     pub rule: Option<String>,
     /// The nodes that have and have not acknowledged the freeze.
     pub told: Acknowledgements,

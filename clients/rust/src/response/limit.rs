@@ -1,4 +1,7 @@
 //! The usage of velocity limits.
+//!
+//! A bucket's budget is a range of numbered *accounting units*: the asset's smallest units, such as wei, or single
+//! operations. Each request reserves a subrange, so nodes that report the same reservation are not counted twice.
 
 use super::BadField;
 use std::collections::BTreeMap;
@@ -25,7 +28,7 @@ pub struct LimitInfo {
     pub id: LimitId,
     /// The maximum of each limit bucket within the window, in accounting units.
     pub max: u128,
-    /// The number of decimals in a whole unit. `None` if the limit counts movements and requests.
+    /// The asset's decimal places: with 6, a `max` of 1,500,000 means 1.5. `None` if the limit counts operations.
     pub decimals: Option<u8>,
     /// The window, in milliseconds.
     pub window_ms: u64,
@@ -38,11 +41,11 @@ pub struct LimitInfo {
 /// A limit bucket: the separately counted budget for one set of field values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketInfo {
-    /// Its hash.
+    /// The bucket's ID, a hash of the limit's ID and the values in `by`.
     pub line: BucketId,
     /// The field values that identify the bucket.
     pub by: Vec<(String, String)>,
-    /// The reserved ranges, ascending and disjoint. Each has the time at which its first part is released.
+    /// The reserved ranges, ascending and disjoint. Each has the time at which its first part becomes available again.
     pub taken: Vec<(Interval, UnixMillis)>,
     /// Whether the node has more reserved ranges than it listed.
     pub more: bool,
@@ -54,7 +57,7 @@ impl BucketInfo {
         self.taken.iter().map(|(range, _)| range.units()).sum()
     }
 
-    /// Returns when the first reserved unit is released.
+    /// Returns when the first reserved unit becomes available again.
     pub fn next_free(&self) -> Option<UnixMillis> {
         self.taken.iter().map(|(_, free)| *free).min()
     }
@@ -87,7 +90,7 @@ pub fn together(reports: &[LimitsInfo]) -> Vec<LimitInfo> {
     limits
 }
 
-/// Merges intervals that overlap or touch. A merged interval gets the earliest release time of its parts.
+/// Merges intervals that overlap or touch. A merged interval gets the earliest expiry time of its parts.
 fn union(mut ranges: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)> {
     ranges.sort_unstable();
     let mut merged: Vec<(Interval, UnixMillis)> = Vec::new();

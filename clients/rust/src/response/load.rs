@@ -26,7 +26,7 @@ pub struct PresignatureStock {
     pub wanted: u32,
 }
 
-/// A node's workload, and the result of its last reload.
+/// A node's workload, and the result of its last configuration reload.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WorkInfo {
     /// Its keys, most recently used first.
@@ -43,7 +43,7 @@ pub struct WorkInfo {
     pub stages: Vec<StageInfo>,
 }
 
-/// How much time one stage of sessions has taken at one node.
+/// The cumulative time that one node has spent in one stage of a kind of protocol session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageInfo {
     /// `sign`, `presign`, `key` or `shares`.

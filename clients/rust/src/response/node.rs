@@ -22,7 +22,7 @@ pub struct NodeInfo {
     pub incarnation: Incarnation,
     /// Its policy bundle.
     pub bundle_digest: Digest,
-    /// Its policy bundle's number.
+    /// The version of its active policy bundle.
     pub bundle_version: u64,
     /// Its clock.
     pub time: UnixMillis,
@@ -52,17 +52,17 @@ pub struct NodeInfo {
     pub replicas: Option<super::ReplicasInfo>,
     /// Its role in the cluster.
     pub role: NodeRole,
-    /// How many voters must agree where a limit applies.
+    /// The quorum needed to reserve budget on a velocity limit.
     pub quorum: QuorumInfo,
     /// Its load, and when its keys last signed.
     pub work: WorkInfo,
     /// Its presignatures, for the keys of `work`.
     pub presignatures: BTreeMap<KeyName, PresignatureStock>,
-    /// Until when its policy bundle is valid; `None` for a directory, which does not expire.
+    /// The expiry time of its policy bundle. `None` for an unsigned policy directory, which does not expire.
     pub bundle_not_after: Option<UnixMillis>,
     /// The nodes that can sign with its threshold keys. Empty if the node runs an older version.
     pub key_signers: Vec<KeySigners>,
-    /// The expiry times of its own certificates, its peers' certificates, and client certificates that expire soon.
+    /// The expiry times of its own TLS certificates, its peers' certificates, and client certificates that expire soon.
     pub certificates: Vec<CertificateInfo>,
     /// Suspicions against its peers, besides its own bans.
     pub suspicions: Suspicions,
@@ -73,7 +73,7 @@ pub struct NodeInfo {
 pub struct Suspicions {
     /// The bans that other nodes have reported.
     pub heard_bans: Vec<ReportedBan>,
-    /// Checks of peers' messages that a crash interrupted.
+    /// The threshold ECDSA checks of peers' messages during which this node crashed, so that their result is unknown.
     pub interrupted_checks: Vec<InterruptedCheckInfo>,
 }
 
@@ -102,7 +102,7 @@ pub struct InterruptedCheckInfo {
     pub last_at: UnixMillis,
 }
 
-/// How many voters must agree where a limit applies, by one node's bundle.
+/// The quorum needed to reserve budget on a velocity limit, by one node's bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumInfo {
     /// The total number of voters.
@@ -225,7 +225,7 @@ pub struct PolicyInfo {
     pub version: u64,
     /// Its rules in the order of the file.
     pub rules: Vec<ActiveRule>,
-    /// Until when it is valid; `None` for a directory, which does not expire.
+    /// The expiry time. `None` for an unsigned policy directory, which does not expire.
     pub not_after: Option<UnixMillis>,
 }
 

@@ -1,4 +1,7 @@
 //! A node's replicas and their database.
+//!
+//! The *journal* is the ordered log of the node's writes in PostgreSQL. The owner appends to it, and each follower
+//! applies it to a local copy of the node's state.
 
 use std::time::Duration;
 use tally_proto::v1;
@@ -34,7 +37,7 @@ pub struct ReplicasInfo {
 pub struct FollowerInfo {
     /// Its address.
     pub address: String,
-    /// Entries that its copy lacks.
+    /// The number of journal entries that the follower has not applied yet.
     pub behind: u64,
     /// The time since its last report. A follower reports every second.
     pub silent: Duration,
@@ -50,7 +53,7 @@ impl FollowerInfo {
         self.silent >= SILENT_MAX
     }
 
-    /// Whether the follower could become the primary.
+    /// Whether the follower could become the owner.
     pub fn can_take_over(&self) -> bool {
         !self.is_silent() && !self.too_old
     }

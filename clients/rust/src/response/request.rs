@@ -34,9 +34,9 @@ pub struct Signed {
     pub certificate: QuorumCertificate,
     /// The signed bytes: a 32-byte digest for ECDSA, or the message for Ed25519.
     pub signed_bytes: Vec<u8>,
-    /// All signatures in the order of the request, if it asks for a list of them; the fields above then have the first.
+    /// All signatures in the order of the request, if it asks for a list of them; the fields above then describe the first signature.
     pub signatures: Vec<ListedSignature>,
-    /// The type of `signed_payload` for Bitcoin and Solana: a PSBT or transaction with our signatures, a BIP-322
+    /// The type of `signed_payload` for Bitcoin and Solana: a PSBT or transaction with this key's signatures, a BIP-322
     /// witness, or a signature followed by its off-chain message. Lists of requests omit the payload and
     /// `final_transaction`.
     pub format: Option<WalletKind>,
@@ -49,7 +49,7 @@ pub struct Signed {
 /// One signature of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedSignature {
-    /// The child that signed.
+    /// The derivation path of the key that signed.
     pub path: DerivationPath,
     /// As [`Signed::signature`].
     pub signature: Vec<u8>,

@@ -26,7 +26,7 @@ pub struct KeySigner {
     /// The state of its share, by its own report; `None` while that is not known. Nodes of older versions do not report
     /// it.
     pub share: Option<ShareState>,
-    /// Why the reporting node does not currently sign with it: `away` (unreachable), `fenced`, `banned` or `bundle`.
+    /// Why the reporting node does not currently sign with it: `away` (unreachable), `fenced`, `banned` or `bundle` (it has a different active policy bundle).
     /// Later versions may add reasons.
     pub barred: Option<String>,
 }
@@ -34,7 +34,7 @@ pub struct KeySigner {
 /// The expiry of a TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// `node`, `authority`, `peer` or `client`.
+    /// The certificate's holder: `node` (the reporting node), `authority` (the CA), `peer` or `client`.
     pub whose: String,
     /// The peer's or client's name.
     pub name: Option<String>,

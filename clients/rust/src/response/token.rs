@@ -1,4 +1,7 @@
 //! Node responses about token domains. Card numbers are moved instead of copied, and are zeroized on drop.
+//!
+//! A domain's *data key* encrypts card numbers, and its *index key* computes the keyed hashes by which they are looked
+//! up. A card token is *shredded* once its card number has been destroyed.
 
 use super::{BadField, non_empty};
 use tally_domain::token::CardToken;
@@ -111,7 +114,7 @@ pub struct TokenInfo {
     pub token: CardToken,
     /// `active`, `suspended`, `used-up`, `expired` or `shredded`.
     pub state: String,
-    /// The brand of the card. A shredded token has neither this nor what follows.
+    /// The brand of the card. A shredded card token has no card details.
     pub brand: Option<String>,
     /// The bank identification number (BIN): the first digits of the PAN.
     pub bin: Option<String>,

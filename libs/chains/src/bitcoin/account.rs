@@ -37,7 +37,7 @@ impl AddressType {
         if scheme == Scheme::Taproot { Self::P2tr } else { Self::P2wpkh }
     }
 
-    /// Its name in commands and answers.
+    /// Returns the type's name in CLI commands and API responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::P2wpkh => "p2wpkh",
@@ -52,7 +52,7 @@ impl AddressType {
         [Self::P2wpkh, Self::P2shP2wpkh, Self::P2pkh, Self::P2tr].into_iter().find(|kind| kind.as_str() == text)
     }
 
-    /// The output's script; for Taproot of an internal key, without scripts (BIP-86).
+    /// Returns the output script that pays `key`. For Taproot, `key` is the internal key, with no script tree (BIP-86).
     pub(super) fn script(self, key: &PublicKey) -> ScriptBuf {
         self.script_with(key, None)
     }
@@ -150,8 +150,7 @@ impl Account {
         self.format_descriptor(kind, &self.with_origin(), branch)
     }
 
-    /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key
-    /// has no such origin; nodes skip hardened steps in a PSBT's key paths.
+    /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key was not really derived along that path. This is harmless, because nodes skip hardened steps in a PSBT's key paths.
     pub fn descriptor_with_standard_origin(&self, kind: AddressType) -> String {
         let purpose = match kind {
             AddressType::P2pkh => 44,

@@ -1,5 +1,9 @@
 //! Adds our signatures or a replacement marker to a PSBT. Everything else is preserved byte for byte, so that unknown
 //! fields survive and every node returns the same result.
+//!
+//! "Our" signatures are those that the cluster made for this request. A *coin* is the UTXO that an input spends. The
+//! *replacement marker* is a proprietary PSBT field. It names the outpoint (the *anchor*) by which velocity limits
+//! identified an earlier transaction, so that a fee bump is not counted as a second payment.
 
 use super::account::AddressType;
 use super::coin::{self, Coin, SIGHASH_ALL};
@@ -16,7 +20,7 @@ use bitcoin::secp256k1::{PublicKey, ecdsa};
 /// The bits of `PSBT_GLOBAL_TX_MODIFIABLE` that allow further inputs and outputs (BIP-370, "Signer").
 const MODIFIABLE: u8 = 0b11;
 
-/// A key, and its signature as scripts take it.
+/// A public key and its signature, both encoded for a Bitcoin script.
 type KeySignature = (Vec<u8>, Vec<u8>);
 
 pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
@@ -43,7 +47,7 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
     })
 }
 
-/// A signature as the coin's script takes it; `None` if its key does not spend the coin.
+/// Encodes a signature for the coin's script. Returns `None` if the signing key cannot spend the coin.
 fn encode_signature(coin: &Coin<'_>, produced: &ProducedSignature<'_>) -> Option<KeySignature> {
     let key = produced.bare_key();
     let mut signature = if coin.lock == Lock::Single(AddressType::P2tr) {

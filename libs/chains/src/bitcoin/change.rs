@@ -1,5 +1,8 @@
 //! Identifies change outputs. The PSBT's own change markers are not trusted. An output is change only if we derive
 //! exactly its script, at a path that the wallet of the inputs scans.
+//!
+//! "Our" keys are the key that the request names and its BIP-32 children. The *account* is the child at the request's
+//! path. Wallets scan `0/i` below it for receiving addresses, and `1/i` for change. A *coin* is a UTXO.
 
 use super::account::AddressType;
 use super::coin::Coin;
@@ -12,7 +15,7 @@ use bitcoin::Script;
 use bitcoin::bip32::Xpub;
 use tally_domain::DerivationPath;
 
-/// An input, and the child of ours that signs it; the first, if there are several.
+/// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's path.
 pub(super) struct OwnedInput<'c, 'a> {
     pub(super) coin: &'c Coin<'a>,
     pub(super) path: DerivationPath,
@@ -33,7 +36,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         Self { keys, inputs, xpubs: global.each(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect() }
     }
 
-    /// The path of an output that stays with the key; `None` for a payment.
+    /// Returns the derivation path of a change output, or `None` if the output is a payment.
     pub(super) fn path_of(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
         let is_same = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
         // All inputs come from this same address, so returning funds to it adds no risk.
@@ -65,7 +68,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
                 };
                 Ok(self.matches_input_wallet(&multisig, &path)?.then_some(path))
             }
-            // Scripts that we have a key in, and that may let others spend it.
+            // These scripts may let others spend the output even if they contain our key, so they count as payments.
             Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => Ok(None),
             Err(PsbtFault::UnknownScript) if map.get(output::WITNESS_SCRIPT).is_some() => Ok(None),
             _ if is_claimed => Err(PsbtFault::FalseChange),
@@ -73,7 +76,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         }
     }
 
-    /// An output that one key of ours spends. `is_reused` if an input has the same address.
+    /// Returns the path if an output that pays one of our keys is change. `is_reused` means that an input has the same address.
     fn single(
         &self,
         path: &DerivationPath,
@@ -141,12 +144,12 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 struct MultisigWallet {
     wrap: Wrap,
     needed: usize,
-    /// For each key of a script the number of its extended key.
+    /// For each public key in the script, the index of the extended key that derives it. Index 0 is our account.
     cosigners: Vec<usize>,
 }
 
 impl MultisigWallet {
-    /// Whether it has the same cosigners on the same terms, in whichever order.
+    /// Whether both wallets have the same script type, threshold and cosigners, ignoring the cosigners' order.
     fn is_same_wallet(&self, other: &Self) -> bool {
         let sorted = |wallet: &Self| {
             let mut cosigners = wallet.cosigners.clone();

@@ -1,4 +1,6 @@
 //! Verifies each input of a PSBT and computes its signature hash. Nothing here depends on who owns the coin.
+//!
+//! A *coin* is the UTXO that an input spends, and its *lock* is its parsed locking script.
 
 use super::account::AddressType;
 use super::fault::{BadPsbt, PsbtFault, PsbtPart};
@@ -29,12 +31,12 @@ pub(super) struct Coin<'a> {
     pub(super) is_proven: bool,
     /// The script that a P2SH output commits to; else empty.
     pub(super) redeem: &'a [u8],
-    /// The scripts that a Taproot output commits to.
+    /// The Merkle root of a Taproot output's script tree, if it has one.
     pub(super) merkle_root: Option<Digest>,
     /// Whether [`SIGHASH_ALL`] is appended to the signature. Only Taproot can omit it, as `SIGHASH_DEFAULT`.
     pub(super) has_sighash_byte: bool,
     pub(super) digest: Digest,
-    /// The valid signatures of a multisig script's keys that are there already.
+    /// The verified multisig signatures that the PSBT already contains for this input.
     pub(super) cosignatures: Vec<Cosignature<'a>>,
 }
 
@@ -105,7 +107,7 @@ impl Sighashes<'_> {
         let is_proven = map.get(input::NON_WITNESS_UTXO).is_some();
         let is_taproot = lock == Lock::Single(AddressType::P2tr);
         let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
-            // Bitcoin Core writes 0 where nothing was chosen, and takes it for ALL outside of Taproot.
+            // Bitcoin Core writes 0 for the default type, which means `SIGHASH_ALL` for non-Taproot inputs.
             None | Some(0) => !is_taproot,
             Some(1) => true,
             Some(kind) => return Err(PsbtFault::Sighash { kind }),

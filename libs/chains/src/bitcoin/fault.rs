@@ -1,4 +1,4 @@
-//! Why a PSBT is not signed.
+//! The reasons for rejecting a PSBT. A *coin* is a UTXO, and "this key" is the key that the request names. Each message is displayed after the part that it describes, as in `PSBT: input 2: it is already finalised`.
 
 use super::psbt::{PSBT_MAX_BYTES, WEIGHT_MAX};
 use crate::wallet::INDEX_MAX;
@@ -45,13 +45,13 @@ pub enum PsbtFault {
     #[error("the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first")]
     Magic,
     /// Larger than [`PSBT_MAX_BYTES`].
-    #[error("it is larger than {} MiB; spend fewer coins per transaction", PSBT_MAX_BYTES >> 20)]
+    #[error("the file is larger than {} MiB; spend fewer coins per transaction", PSBT_MAX_BYTES >> 20)]
     TooLarge,
     /// More records or key paths than any wallet writes.
-    #[error("it has more records or key paths than any wallet needs; pay fewer payees per transaction")]
+    #[error("the file has more records or key paths than any wallet needs; pay fewer payees per transaction")]
     TooManyRecords,
     /// It ends within a map, or a length is not in its shortest form.
-    #[error("it is truncated, or a length field is wrong; export it again")]
+    #[error("the file is truncated, or a length field is wrong; export it again")]
     Truncated,
     /// Something follows the last map.
     #[error("it has {count} trailing bytes; export it again, and do not save a binary file with a text editor")]
@@ -116,7 +116,7 @@ pub enum PsbtFault {
     #[error("some inputs need a lock time by height, and others one by time (BIP-370)")]
     LockTimes,
     /// Two inputs spend the same coin.
-    #[error("it spends a coin that an earlier input spends")]
+    #[error("it spends a coin that an earlier input spends; remove the duplicate input")]
     DuplicateInput,
     /// An amount is out of range.
     #[error("an amount is above 21 million bitcoins, or an input has zero value")]
@@ -177,7 +177,7 @@ pub enum PsbtFault {
     )]
     Foreign,
     /// An output is marked as this key's change but is not.
-    #[error("it is marked as this key's change, but pays a script that the key does not have")]
+    #[error("it is marked as this key's change, but pays a script that the key does not have; check the wallet that built the PSBT")]
     FalseChange,
     /// An output pays this key at a path that no wallet scans.
     #[error(
@@ -208,7 +208,7 @@ pub enum PsbtFault {
         /// The amount, in satoshis.
         amount: u64,
     },
-    /// A replacement that does not conflict with what it replaces.
+    /// The PSBT is marked as replacing an earlier transaction, but does not spend the outpoint that the marker names.
     #[error(
         "it does not spend the coin {coin} of the transaction that it replaces, so both could be mined; keep all \
          inputs of the original transaction"

@@ -1,5 +1,4 @@
-//! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are kept,
-//! and not looked at.
+//! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are preserved but not interpreted.
 
 use super::fault::{PsbtFault, PsbtPart};
 use super::maps::{Map, compact_size};
@@ -13,8 +12,7 @@ pub(super) mod global {
     pub const OUTPUT_COUNT: u8 = 0x05;
     pub const TX_MODIFIABLE: u8 = 0x06;
     pub const VERSION: u8 = 0xfb;
-    /// A proprietary field of ours (0xfc, the identifier `tally`, subtype 0): the outpoint under which limits have
-    /// counted the transaction that this one replaces.
+    /// A proprietary field of ours (0xfc, the identifier `tally`, subtype 0): the outpoint by which velocity limits identified the transaction that this one replaces, so that both count as one payment.
     pub const REPLACED_COIN: &[u8] = b"\xfc\x05tally\x00";
 }
 
@@ -145,7 +143,7 @@ fn is_key(key: &[u8]) -> bool {
     matches!(key.len(), 33 | 65)
 }
 
-/// A fingerprint, and the steps of a path.
+/// Whether the value is a BIP-32 key origin: a 4-byte fingerprint followed by 4-byte path indices.
 fn is_origin(value: &[u8]) -> bool {
     !value.is_empty() && value.len().is_multiple_of(4)
 }

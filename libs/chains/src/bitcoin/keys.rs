@@ -1,5 +1,8 @@
 //! Identifies our keys in a PSBT. Its key paths are only hints. A hint counts only if our root derives exactly that key
 //! at that path.
+//!
+//! The *root* is the key that the request names, and "our" keys are the root and its BIP-32 children. The *account* is
+//! the child at the request's path. A *step* is one index of a derivation path.
 
 use super::fault::PsbtFault;
 use super::fields::taproot_origin;
@@ -62,7 +65,7 @@ pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<
     })
 }
 
-/// Derives keys, each once, and no more of them than [`STEPS_MAX`].
+/// Derives and caches child keys. Fails after [`STEPS_MAX`] derivations, which bounds the work for one PSBT.
 pub(super) struct Keys<'w> {
     pub(super) wallet: &'w Wallet,
     secp: Secp256k1<VerifyOnly>,
@@ -101,7 +104,7 @@ impl<'w> Keys<'w> {
         self.derive_own(self.wallet.account.steps())
     }
 
-    /// The account's own key, which needs no hint. A key in an HSM has no other.
+    /// The account's own key, which needs no hint. An HSM key has no children, so this is its only key.
     pub(super) fn account(&mut self) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
         Ok(self.account_xpub()?.map(|key| (self.wallet.account.clone(), key.public_key)))
     }
@@ -121,7 +124,7 @@ impl<'w> Keys<'w> {
         Ok(None)
     }
 
-    /// Whether the hint says that the key is ours, truly or not.
+    /// Whether the hint carries the fingerprint of our root or account. This does not prove that the key is ours.
     pub(super) fn is_claimed(&mut self, hint: &Hint<'_>) -> Result<bool, PsbtFault> {
         let account = self.account_xpub()?;
         Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint().as_bytes() == hint.fingerprint))

@@ -1,4 +1,4 @@
-//! How a coin is locked: which keys spend it, and what a transaction must show for that.
+//! Parses the locking script (the *lock*) of a UTXO (a *coin*), and builds the `scriptSig` and witness that spend it.
 
 use super::account::AddressType;
 use super::fault::PsbtFault;
@@ -9,7 +9,7 @@ use bitcoin::{Script, ScriptBuf, TxIn, Witness};
 /// Maximum number of keys in a multisig script: the largest count that a single opcode encodes.
 pub(super) const COSIGNERS_MAX: usize = 16;
 
-/// A script that is understood.
+/// A supported locking script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Lock<'a> {
     /// One key spends it.
@@ -91,7 +91,7 @@ impl<'a> Lock<'a> {
         let stack: Vec<&[u8]> = match self {
             Self::Single(AddressType::P2tr) => signatures.collect(),
             Self::Single(_) => signed.iter().flat_map(|(key, signature)| [*signature, *key]).collect(),
-            // OP_CHECKMULTISIG takes one element more than it looks at, which must be empty (BIP-147).
+            // OP_CHECKMULTISIG pops an extra dummy element, which must be empty (BIP-147).
             Self::Multisig(multisig) => {
                 [&[][..]].into_iter().chain(signatures).chain([multisig.script.as_bytes()]).collect()
             }
@@ -106,7 +106,7 @@ impl<'a> Lock<'a> {
 }
 
 fn pushes(stack: &[&[u8]]) -> ScriptBuf {
-    // Only 4 GiB would be too much to push.
+    // The conversion fails only for an element of 4 GiB or more, so nothing is dropped.
     let elements = stack.iter().filter_map(|element| PushBytesBuf::try_from(element.to_vec()).ok());
     elements.fold(Builder::new(), Builder::push_slice).into_script()
 }

@@ -23,12 +23,12 @@ impl<'a> Map<'a> {
         self.find(&[kind])
     }
 
-    /// The value under a whole key.
+    /// Returns the value whose key, including the type byte, equals `key`.
     pub(super) fn find(&self, key: &[u8]) -> Option<&'a [u8]> {
         self.0.iter().find(|(other, _)| *other == key).map(|(_, value)| *value)
     }
 
-    /// Type, key data and value of each record. A type of several bytes begins with 0xfd or more, as no known one does.
+    /// Type, key data and value of each record. Only the first byte of a multi-byte type is returned. It is at least 0xfd, so it cannot be mistaken for a known type.
     pub(super) fn records(&self) -> impl Iterator<Item = (u8, &'a [u8], &'a [u8])> {
         self.0.iter().filter_map(|(key, value)| key.split_first().map(|(kind, data)| (*kind, data, *value)))
     }

@@ -1,4 +1,4 @@
-//! Messages by BIP-322, in its simple form: the signature spends a coin that commits to the message and exists on no
+//! Proves control of a Bitcoin address by signing a message (BIP-322, simple form). The signature spends a virtual output that commits to the message and exists on no
 //! chain. ECDSA keys prove their P2WPKH address, and Taproot keys their P2TR address.
 
 use super::account::{AddressType, address};
@@ -50,7 +50,7 @@ pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Resu
     }
 }
 
-/// The digest of `to_sign`, which spends the one output of `to_spend`.
+/// Returns the signature hash of BIP-322's virtual transaction `to_sign`, which spends the one output of `to_spend`.
 fn digest(script: ScriptBuf, message: &[u8]) -> Option<Digest> {
     let transaction = |previous_output, script_sig, script_pubkey| Transaction {
         version: Version(0),

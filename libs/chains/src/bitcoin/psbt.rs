@@ -1,5 +1,4 @@
-//! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. The checks
-//! of the transaction come after both readers, so that neither version gets around one.
+//! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. Both versions are parsed into a transaction first, and then pass through the same validation.
 
 use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::{self, global, input, number, output};
@@ -65,8 +64,7 @@ impl<'a> Psbt<'a> {
         Ok(Self { global, inputs, outputs, tx })
     }
 
-    /// Returns the outpoint under which limits count the transaction: the one in its replacement marker, or else the
-    /// smallest.
+    /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the smallest.
     pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
         let mut spent = self.tx.input.iter().map(|input| input.previous_output);
         let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };
@@ -98,7 +96,7 @@ fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
     compact_size(required(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
 }
 
-/// The transaction of version 0, which has neither scripts nor witnesses in its inputs.
+/// Parses the unsigned transaction of a version 0 PSBT. It must have neither scripts nor witnesses in its inputs.
 fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
     if required(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
         return Err(PsbtFault::TooHeavy);
@@ -108,7 +106,7 @@ fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
     if is_bare { Ok(tx) } else { Err(PsbtFault::Field { kind: global::UNSIGNED_TX }) }
 }
 
-/// The transaction of version 2.
+/// Builds the transaction from the fields of a version 2 PSBT.
 fn from_v2_fields(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Result<Transaction, BadPsbt> {
     let spend = |map: &Map<'_>| {
         let previous_output = OutPoint::new(parsed(map, input::PREVIOUS_TXID)?, parsed(map, input::OUTPUT_INDEX)?);

@@ -43,7 +43,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
     Ok(Decoded { facts, jobs: Jobs::new(jobs)?, account_nonce: None })
 }
 
-/// The children of the account that spend a coin.
+/// Returns the paths, at or below the request's path, of the keys that can sign for an input's UTXO.
 fn signers(keys: &mut Keys<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<DerivationPath>, PsbtFault> {
     let wallet = keys.wallet;
     if (coin.lock == Lock::Single(AddressType::P2tr)) != (wallet.scheme == Scheme::Taproot) {
@@ -96,7 +96,7 @@ fn facts(
     }))
 }
 
-/// Adds an output to the facts; false if it is not understood.
+/// Adds an output to the facts; returns `false` if its script has no address, which makes the transaction opaque.
 fn add_output(
     facts: &mut SpendFacts,
     change: &mut ChangeDetector<'_, '_, '_>,
@@ -131,7 +131,7 @@ fn op_return_data(script: &Script) -> String {
     }
 }
 
-/// The size once it is signed, with signatures of the greatest length.
+/// Returns the virtual size of the signed transaction, assuming signatures of the maximum length.
 fn virtual_bytes(psbt: &Psbt<'_>, coins: &[Coin<'_>]) -> Result<u64, PsbtFault> {
     let mut tx = psbt.tx.clone();
     for (input, coin) in tx.input.iter_mut().zip(coins) {

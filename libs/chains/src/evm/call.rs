@@ -1,5 +1,9 @@
 //! Decodes the effects of a transaction: the value sent and known token contract calls. A call is recognised only in
 //! its canonical encoding, because a contract may interpret any other encoding differently.
+//!
+//! A *movement* is one transfer of one asset to one payee. The error strings here say why a call is opaque. They become
+//! part of the text that approvers sign, so their wording is fixed: "the one encoding" means the canonical ABI
+//! encoding, and "looked into" means decoded.
 
 use super::unsigned::CommonFields;
 use super::{PERMIT2, allowance_cap, amount, lower_hex};
@@ -81,8 +85,7 @@ pub(super) fn is_nonstandard(tx: &CommonFields<'_>) -> bool {
     is_unknown && tx.to.is_some_and(|contract| contract != PERMIT2)
 }
 
-/// Reads the calls of a `multicall`, each as if it were made by itself: the contract makes them to itself, for the same
-/// sender.
+/// Decodes each inner call of a `multicall` as a direct call. This is equivalent, because the contract executes the inner calls on itself with the original sender.
 fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
     // Check the count before decoding. Calls can share their bytes, so a small input could expand enormously.
     let word = |at: usize| input.get(at..at + 32).map(U256::from_be_slice).unwrap_or_default();
@@ -180,7 +183,7 @@ fn decode_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movemen
     Ok(Effects { method: name::<C>(), movements, allowances: Vec::new() })
 }
 
-/// Reads a call that can have data for the recipient.
+/// Decodes an NFT `safeTransferFrom` with a `data` argument. `movement` also returns whether `data` is empty, as it must be.
 fn decode_safe_transfer<C: SolCall>(
     input: &[u8],
     movement: impl FnOnce(C) -> (bool, Movement),

@@ -1,6 +1,5 @@
 //! Unsigned transactions in JSON, as wallets and libraries write them: the `GenericTransaction` of Ethereum's
-//! execution-apis, and what ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and
-//! alloy make of it.
+//! execution-apis, and its variants in ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and alloy.
 
 mod error;
 mod members;
@@ -15,8 +14,7 @@ use members::{Field, Members, Object};
 use serde_json::Value;
 use tally_domain::facts::Amount;
 
-/// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are known so that the error can say
-/// this.
+/// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are listed so that the error names the unsupported type instead of an unknown field.
 const UNSUPPORTED_FIELDS: [&str; 8] = [
     "blobVersionedHashes",
     "maxFeePerBlobGas",
@@ -44,7 +42,7 @@ pub struct TransactionRequest {
 use BadTransactionRequest as Bad;
 
 impl TransactionRequest {
-    /// Reads a JSON object. `chain_id` is the chain that counts if the object names none.
+    /// Reads a JSON object. `chain_id` is the default if the object names no chain.
     ///
     /// # Errors
     /// [`BadTransactionRequest`], listing every error.
@@ -142,7 +140,7 @@ fn check_unsigned(tx: &mut Members) -> Field<Vec<u8>> {
     tx.take(&["hash"], value::bytes)
 }
 
-/// The fees, and so the type of the transaction: as `type` says, else by which fees are there.
+/// Reads the fee fields. The transaction type comes from `type` if it is set, and is otherwise inferred from the fields present.
 fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
     let kind = tx.take(&["type"], value::kind);
     let list = tx.take(&["accessList"], |field, given| value::access_list(field, given, chain_id));

@@ -1,4 +1,4 @@
-//! Signed transactions in JSON, as nodes of a chain show them (execution-apis, `TransactionInfo` without a block).
+//! Signed transactions in JSON, as Ethereum's JSON-RPC API returns them (execution-apis, `TransactionInfo` without a block).
 
 use super::{AccessListItem, EvmFees, EvmFields};
 use alloy_primitives::{B256, hex, keccak256};
@@ -10,7 +10,7 @@ const EIP155_V: u128 = 35;
 /// A signed transaction and its parts.
 #[derive(Debug, Clone, Copy)]
 pub struct SignedEvmTransaction<'a> {
-    /// The address of its key.
+    /// The sender's address.
     pub from: &'a str,
     /// The signed fields.
     pub fields: &'a EvmFields,
@@ -84,7 +84,7 @@ fn list(items: &[AccessListItem]) -> Value {
     items.iter().map(item).collect()
 }
 
-/// A quantity has no leading zeros.
+/// Formats a JSON-RPC quantity: `0x` and hex digits without leading zeros.
 fn quantity(n: u128) -> String {
     format!("0x{n:x}")
 }

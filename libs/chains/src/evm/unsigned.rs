@@ -67,7 +67,7 @@ impl Unsigned {
         out
     }
 
-    /// The chain that the transaction is bound to. Before EIP-155 there was none, so that every chain took it.
+    /// The chain that the transaction is bound to. Fails for a pre-EIP-155 transaction, which could be replayed on any chain.
     pub(super) fn chain_id(&self) -> Result<u64, ChainError> {
         self.signable().chain_id().ok_or(ChainError::NoReplayProtection)
     }

@@ -122,7 +122,7 @@ pub enum Fault {
     /// More than [`TRANSFERS_MAX`].
     #[error("the file has more than {} transfers; send them in several files", TRANSFERS_MAX)]
     TooManyTransfers,
-    /// More transfers than the first edition reads.
+    /// The file has more transfers than bundle edition 1 allows.
     #[error(
         "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; a policy bundle with `edition = 2` allows \
          {TRANSFERS_MAX}"
@@ -145,7 +145,7 @@ pub enum Fault {
         /// Its parent.
         within: String,
     },
-    /// A name that the element has in other versions.
+    /// An element uses its name from another version of pain.001, such as `BIC` instead of `BICFI`.
     #[error("this version of pain.001 has no `{element}`; write `{write}`")]
     OtherVersion {
         /// The name that is there.
@@ -153,13 +153,13 @@ pub enum Fault {
         /// The name in this version.
         write: &'static str,
     },
-    /// A date as version 03 has it.
+    /// The execution date lacks the `Dt` wrapper that versions 09 and 11 require.
     #[error("in this version the date is in an element of its own; put it into `Dt`: `<Dt>{given}</Dt>`")]
     BareDate {
         /// The date.
         given: String,
     },
-    /// A date as later versions have it.
+    /// The execution date has a `Dt` or `DtTm` wrapper, which version 03 does not allow.
     #[error("in pain.001.001.03 `ReqdExctnDt` has the date itself; remove the element around it")]
     DateInElement,
     /// An attribute that is not read here.
@@ -192,8 +192,8 @@ pub enum Fault {
         /// Its parent.
         within: String,
     },
-    /// An element appears on both a block and one of its transfers, which is ambiguous.
-    #[error("`{element}` is already set for the whole block; set it either for the block or for each transfer")]
+    /// An element appears on both a payment information block (`PmtInf`) and one of its transfers, which is ambiguous.
+    #[error("`{element}` is already set for the whole block (`PmtInf`); set it either for the block or for each transfer")]
     SetAtBothLevels {
         /// The element.
         element: &'static str,

@@ -1,4 +1,4 @@
-//! Reads an element down to its last child, and refuses children that are not on the list.
+//! Reads the children of an XML element in a payment file. The caller takes each child that it supports by name, and any child left over is an error.
 
 use super::fault::{BadPayment, Fault};
 use super::xml::Element;
@@ -11,7 +11,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Reads all of an element that has only elements in it.
+    /// Passes an element's children to `read`. Fails if the element has text or attributes, or if `read` leaves a child unread.
     pub(super) fn read<T>(
         element: Element,
         read: impl FnOnce(&mut Self) -> Result<T, BadPayment>,
@@ -45,12 +45,12 @@ impl Fields {
         self.line
     }
 
-    /// The child that must be there, once.
+    /// Takes a child that must occur exactly once.
     pub(super) fn required(&mut self, name: &'static str) -> Result<Element, BadPayment> {
         self.optional(name)?.ok_or_else(|| self.missing(name))
     }
 
-    /// The child that may be there, once.
+    /// Takes a child that may occur at most once.
     pub(super) fn optional(&mut self, name: &str) -> Result<Option<Element>, BadPayment> {
         let mut found = self.take(name).into_iter();
         let first = found.next();
@@ -67,7 +67,7 @@ impl Fields {
         self.take(name)
     }
 
-    /// The children of which there is at least one.
+    /// Takes all children with this name, and fails if there are none.
     pub(super) fn many(&mut self, name: &'static str) -> Result<Vec<Element>, BadPayment> {
         let found = self.take(name);
         if found.is_empty() { Err(self.missing(name)) } else { Ok(found) }

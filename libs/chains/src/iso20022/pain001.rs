@@ -1,4 +1,7 @@
 //! Turns the tree of elements into the facts of a payment file. The names are those of the standard.
+//!
+//! A *block* is a `PmtInf` element: the transfers that share a debtor account and an execution date. An *agent* is a
+//! bank.
 
 use super::fault::{BadPayment, Fault, excerpt};
 use super::fields::{Fields, unsupported_attribute};
@@ -25,7 +28,7 @@ const SWISS: &str = "http://www.six-interbank-clearing.com/de/pain.001.001.03.ch
 /// Other attributes that the root may have: they say where a schema is.
 const SCHEMA_HINTS: [&str; 2] = ["xsi:schemaLocation", "xsi:noNamespaceSchemaLocation"];
 
-/// The versions of the standard, by the names that differ.
+/// The supported versions of pain.001, grouped by the element names that they use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
     /// 03: `BIC`, and a date of execution.
@@ -150,7 +153,7 @@ struct RunningTotals {
 }
 
 impl RunningTotals {
-    /// The file's one currency is the first that it names.
+    /// Checks that the currency equals that of the file's first transfer.
     fn check_currency(&mut self, currency: Currency, element: &Element) -> Result<(), BadPayment> {
         let first = *self.currency.get_or_insert(currency);
         if first == currency {
@@ -240,7 +243,7 @@ impl Reader {
         if self.running.count > TRANSFERS_MAX as u64 {
             return Err(element.fault(Fault::TooManyTransfers));
         }
-        // At most 25,000 amounts of 18 digits and 3 decimals more: 26 digits of the 38 that fit.
+        // This never saturates. An amount has at most 21 digits in minor units, so 25,000 of them sum to at most 26 digits, and a `u128` holds 38.
         self.running.sum = self.running.sum.saturating_add(amount);
         Ok(Amount::from(amount))
     }

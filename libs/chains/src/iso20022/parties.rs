@@ -1,4 +1,4 @@
-//! Parties, the banks that hold their accounts, and the accounts.
+//! Parses the parties of an ISO 20022 payment file, their accounts, and their banks (*agents* in the standard).
 
 use super::fault::{BadPayment, Fault};
 use super::fields::Fields;
@@ -42,7 +42,7 @@ pub(super) fn account(
     })
 }
 
-/// A bank. `None` if the file names none, or states that it names none.
+/// Reads a bank's BIC and clearing number. Returns `None` if the file gives neither, for example with `NOTPROVIDED`.
 pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>) -> Result<Option<Agent>, BadPayment> {
     let Some(element) = element else { return Ok(None) };
     let institution = Fields::read(element, |agent| agent.required("FinInstnId"))?;

@@ -1,4 +1,4 @@
-//! The terms of a payment: how a bank is to pay.
+//! Parses the terms of an ISO 20022 payment: service level, local instrument, priority and charge bearer. They are set either on one transfer, or on the *block* (`PmtInf`) that contains it.
 
 use super::fault::{BadPayment, Fault};
 use super::fields::Fields;
@@ -44,7 +44,7 @@ impl Terms {
         Ok(Self { kind, charges })
     }
 
-    /// A transfer's terms in its block.
+    /// Combines a transfer's own terms with those inherited from its block.
     pub(super) fn within(self, block: &Self) -> Result<PaymentTerms, BadPayment> {
         let PaymentType { service, other_services, instrument, urgent } =
             own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
@@ -76,7 +76,7 @@ impl PaymentType {
             };
             let services = services.into_iter().map(|e| code_of(e, SERVICE_MAX_CHARS));
             let mut services = services.collect::<Result<Vec<_>, _>>()?;
-            // A service that only tracks the payment does not count beside one that says how it is made.
+            // Drop tracking-only service levels (SWIFT gpi) if there is another service level, such as `SEPA`.
             services.sort_by_key(|service| is_tracking(service));
             services.dedup();
             let paid = services.iter().filter(|service| !is_tracking(service)).count();

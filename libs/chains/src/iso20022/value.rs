@@ -37,10 +37,10 @@ impl Decimal {
         is_well_formed.then(|| Self { digits: value(), places: part.map_or(0, str::len), written: text.to_owned() })
     }
 
-    /// The number in units of that many decimals; none when it is not a whole number of them.
+    /// Converts the number to minor units: `1.5` with 2 decimals is 150. Returns `None` if that would lose digits.
     pub(super) fn minor_units(&self, decimals: u8) -> Option<u128> {
         let decimals = usize::from(decimals);
-        // 18 digits, and 17 places or 3 decimals more: neither power is near the end of 128 bits.
+        // The exponents are at most 18, so both powers of ten fit in a `u128`.
         let power = |exponent: usize| 10u128.checked_pow(u32::try_from(exponent).ok()?);
         let coarser = power(self.places.saturating_sub(decimals))?;
         let finer = power(decimals.saturating_sub(self.places))?;
@@ -70,7 +70,7 @@ pub(super) fn invalid(element: &Element, want: &'static str) -> BadPayment {
     })
 }
 
-/// The value as `read` understands it.
+/// Parses the element's text with `read`. `want` describes the expected format for the error message.
 pub(super) fn value<T>(
     element: &Element,
     want: &'static str,
@@ -79,12 +79,12 @@ pub(super) fn value<T>(
     read(text_only(element)?).ok_or_else(|| invalid(element, want))
 }
 
-/// Text for people, of at most 35 characters.
+/// Reads human-readable text of at most 35 characters.
 pub(super) fn id(element: &Element) -> Result<String, BadPayment> {
     display_text(element, 35, "1 to 35 characters in one line")
 }
 
-/// Text for people, of at most 140 characters.
+/// Reads human-readable text of at most 140 characters.
 pub(super) fn name(element: &Element) -> Result<String, BadPayment> {
     display_text(element, 140, "1 to 140 characters in one line")
 }
@@ -102,7 +102,7 @@ pub(super) fn one_of(element: &Element, codes: &[&str], want: &'static str) -> R
     value(element, want, |s| codes.contains(&s).then(|| s.to_owned()))
 }
 
-/// An account by its IBAN. Edition 1 knows neither countries nor their lengths.
+/// An account by its IBAN. Bundle edition 1 does not check the country code or the country's IBAN length.
 pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPayment> {
     let given = text_only(element)?;
     let edition_one = Account::iban(given).filter(|_| edition == Edition::One);

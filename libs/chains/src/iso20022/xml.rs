@@ -1,4 +1,4 @@
-//! Reads bytes into a tree of elements. Takes the part of XML on which all readers agree, within limits.
+//! Reads bytes into a tree of elements. Accepts only the subset of XML that all parsers interpret alike, with limits on size and depth.
 
 use super::encoding;
 use super::fault::{BadPayment, EXCERPT_MAX_CHARS, Fault, excerpt};
@@ -31,10 +31,10 @@ pub(super) const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
 /// An element with its attributes, text and children.
 pub(super) struct Element {
-    /// Without its prefix: every element is of the document's namespace.
+    /// The name without its prefix. Every element is in the document's namespace.
     pub(super) name: String,
     pub(super) line: usize,
-    /// Without those that bind namespaces; the root has its own as `xmlns`.
+    /// The attributes, excluding namespace declarations. The root element also gets its resolved namespace as `xmlns`.
     pub(super) attributes: Vec<(String, String)>,
     /// All text directly in it.
     pub(super) text: String,
@@ -56,7 +56,7 @@ impl Element {
         !self.text.trim_matches(SPACE).is_empty()
     }
 
-    /// Refuses text in pieces: some readers take an element's first piece for all of it, and others join the pieces.
+    /// Rejects text that a comment or CDATA section splits. Some parsers read only the first part, and others join all parts.
     fn check_text(&self) -> Result<(), Fault> {
         let within = || self.name.clone();
         if let Some(what) = self.split_by.filter(|_| self.has_text()) {
@@ -101,9 +101,9 @@ struct Tree {
     elements: usize,
     /// Whether anything has been read: a declaration may only come first.
     begun: bool,
-    /// Prefixes with what they are bound to, the innermost last; the default namespace has none.
+    /// The (prefix, namespace) bindings in scope, innermost last. The default namespace has an empty prefix.
     bound: Vec<(String, String)>,
-    /// How many were bound outside of each open element.
+    /// For each open element, the number of namespace bindings that were in scope before it opened.
     bound_before: Vec<usize>,
     /// The namespace of the root.
     namespace: Option<String>,
@@ -284,7 +284,7 @@ fn check(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
     if version == "1.0" { Ok(()) } else { Err(Fault::Declaration) }
 }
 
-/// Every other error of syntax means that the file ends too early.
+/// Converts a parser error. Every `quick_xml` syntax error except `InvalidBangMarkup` means that the file ends too early.
 fn syntax(e: &quick_xml::Error) -> Fault {
     match e {
         quick_xml::Error::Syntax(s) if *s != SyntaxError::InvalidBangMarkup => Fault::Truncated,

@@ -42,7 +42,7 @@ const TRANSACTION_MEMBERS: [&str; 6] =
 const TYPED_DATA_MEMBERS: [&str; 4] = ["types", "primaryType", "domain", "message"];
 
 impl OtherDocument {
-    /// The kind of document that has members of these names; `None` if they do not tell.
+    /// The kind of document that has members of these names; `None` if the names match no known kind.
     pub(crate) fn of(names: &[&str]) -> Option<Self> {
         let count = |known: &[&str]| known.iter().filter(|k| names.iter().any(|name| same_name(k, name))).count();
         if count(&["method", "params"]) == 2 {
@@ -59,7 +59,7 @@ impl OtherDocument {
     }
 }
 
-/// `gas_price` and `GasPrice` are `gasPrice`: nothing else could be meant.
+/// Compares member names, ignoring case and underscores in `given`: `gas_price` and `GasPrice` both match `gasPrice`.
 pub(crate) fn same_name(known: &str, given: &str) -> bool {
     let letters = given.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase());
     letters.eq(known.chars().map(|c| c.to_ascii_lowercase()))

@@ -14,7 +14,7 @@ const DIGEST_BYTES: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReadable {
-    /// As long as a digest.
+    /// The message is exactly 32 bytes long, so it could be a transaction digest.
     #[error("32 bytes may be a digest")]
     Digest,
     /// An older code page, or no text at all.
@@ -36,7 +36,7 @@ pub enum NotReadable {
         /// The code point of the first control character.
         code: u32,
     },
-    /// Some chains would accept the signature as a transaction signature.
+    /// The message is a valid transaction on some chain, and signing it would authorize that transaction.
     #[error("a {chains} chain takes it for a transaction, and its signature for leave to send it")]
     Transaction {
         /// The family of chains.
@@ -84,7 +84,7 @@ fn not_utf8(content: &[u8]) -> NotReadable {
 ///
 /// - Cosmos: `StdSignDoc`, SHA-256 of it or (`SIGN_MODE_EIP_191`) its hash under the prefix for messages. `fee` is missing
 ///   on chains that take a fixed one.
-/// - MultiversX: the transaction itself, by Ed25519 as it is.
+/// - MultiversX: the transaction's JSON, which Ed25519 signs unchanged.
 const TRANSACTIONS: [(&str, &[&str]); 2] =
     [("Cosmos", &["chain_id", "msgs"]), ("MultiversX", &["chainID", "receiver", "sender"])];
 

@@ -1,4 +1,4 @@
-//! Addresses: of a key's children, of the programs that are understood, and of token accounts.
+//! Solana addresses of derived child keys, supported programs and SPL token accounts.
 
 use super::fault::BadSolana;
 use super::message::Key;
@@ -18,7 +18,7 @@ pub(super) const COMPUTE_BUDGET: Key = program("ComputeBudget1111111111111111111
 pub(super) const MEMO: Key = program("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 pub(super) const MEMO_V1: Key = program("Memo1UhkJRfHyvLMcVuJwxXeuD728EqVDDwQDxFMNo");
 
-/// Only for constants, where a mistake stops the compiler.
+/// Decodes a program's Base58 address. It panics on invalid input, so use it only in constants, where that is a compile error.
 const fn program(address: &str) -> Key {
     bs58::decode(address.as_bytes()).into_array_const_unwrap()
 }
@@ -28,7 +28,7 @@ pub fn address(key: &[u8]) -> String {
     bs58::encode(key).into_string()
 }
 
-/// Reads an address. It has no checksum: a mistyped one is mostly another address.
+/// Reads an address. Solana addresses have no checksum, so a typo usually gives another valid address.
 ///
 /// # Errors
 /// [`BadSolana::Address`].

@@ -1,4 +1,4 @@
-//! One instruction, as far as it is understood without the chain. Its data must have exactly the length of its kind.
+//! Decodes one Solana instruction without access to chain state. The instruction data must have exactly the expected length.
 
 use super::address::{ASSOCIATED_TOKEN, COMPUTE_BUDGET, MEMO, MEMO_V1, SYSTEM, TOKEN, TOKEN_2022, address};
 use super::message::{Instruction, Key, Message};
@@ -26,7 +26,7 @@ pub(super) enum Call<'a> {
         account: Key,
         authority: Key,
     },
-    /// `checked` has the mint and its decimals; the plain instruction names neither.
+    /// Transfers SPL tokens. `checked` holds the mint and decimals of a `TransferChecked`, and is `None` for a `Transfer`.
     TransferTokens {
         by: Key,
         source: Key,
@@ -43,7 +43,7 @@ pub(super) enum Call<'a> {
     ComputeUnitLimit(u32),
     ComputeUnitPrice(u64),
     Memo(&'a [u8]),
-    /// Asks for memory or for loaded data, which cost nothing.
+    /// Sets the heap size or the limit on loaded account data. Neither changes the fee.
     Budget,
 }
 

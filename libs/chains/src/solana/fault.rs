@@ -8,10 +8,10 @@ use tally_domain::{DerivationPath, Reason};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadSolana {
-    /// Not the record that holds the transaction and its hints.
+    /// The content is not the protobuf message that wraps the transaction with its signing paths, payees and mints.
     #[error("the content is not a valid protobuf SolanaTransaction: {0}")]
     Content(BadIntent),
-    /// Validators would not read it.
+    /// Solana validators could not parse the transaction.
     #[error(
         "the content is not a legacy or version 0 transaction or message of at most {TRANSACTION_MAX_BYTES} bytes with \
          its signatures; it may be truncated or have trailing bytes"
@@ -38,10 +38,10 @@ pub enum BadSolana {
         /// The input, truncated.
         given: String,
     },
-    /// A child of ours that the message does not ask to sign.
-    #[error("the key's address at {path}, {address}, is not among the transaction's signers; name the paths that sign")]
+    /// The key at a requested derivation path is not a required signer of the transaction.
+    #[error("the key's address at {path}, {address}, is not among the transaction's signers; name the paths that sign in the request (--signer)")]
     NotASigner {
-        /// The child.
+        /// The derivation path.
         path: DerivationPath,
         /// Its address.
         address: String,

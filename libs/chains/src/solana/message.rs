@@ -1,4 +1,4 @@
-//! The frame of Solana's messages, read as validators do before they look at what is called (`solana-message`:
+//! Parses the wire format of a Solana message, the signed part of a transaction. It follows the structural checks that validators make before they interpret any instruction (`solana-message`:
 //! `deserialize` and `sanitize`; SIMD-0385 for version 1).
 
 /// The first byte of a message with a version has this bit; without it, it is the number of signers.
@@ -30,7 +30,7 @@ pub(super) struct Message<'a> {
 /// One call of a program.
 pub(super) struct Instruction<'a> {
     pub(super) program: &'a Key,
-    /// Indices into the message's accounts, and beyond them into those that are looked up.
+    /// Indices into the message's accounts, followed by the accounts from address lookup tables.
     pub(super) accounts: &'a [u8],
     pub(super) data: &'a [u8],
 }
@@ -108,7 +108,7 @@ struct Header {
 }
 
 impl Header {
-    /// Whether the numbers fit together. The account that pays the fee signs and is written to.
+    /// Checks that the header's counts do not exceed the number of accounts, and that a writable signer exists to pay the fee.
     fn validate(&self, accounts: usize) -> Option<()> {
         let named = usize::from(self.signers) + usize::from(self.readonly_unsigned);
         (self.readonly_signed < self.signers && named <= accounts).then_some(())

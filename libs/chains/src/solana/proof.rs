@@ -1,4 +1,4 @@
-//! Off-chain messages of version 0 (Solana's proposal "Off-chain message signing"). No transaction begins with 0xff.
+//! Off-chain messages of version 0 (Solana's proposal "Off-chain message signing"). They prove control of an address. The signed bytes begin with 0xff, which no transaction does, so the signature cannot move funds.
 
 use super::address::{address, child};
 use super::fault::BadSolana;
@@ -9,7 +9,7 @@ use tally_domain::{Edition, ExactNetwork};
 
 const SIGNING_DOMAIN: &[u8] = b"\xffsolana offchain";
 
-/// The application that asks, where none is named.
+/// The value of the application domain field when no application is named.
 const NO_APPLICATION: [u8; 32] = [0; 32];
 
 /// Signing domain, version, application, format, the number of signers, one signer, and the text's length.
@@ -22,7 +22,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
     Ok(Decoded { facts: Facts::AddressProof(proof), jobs, account_nonce: None })
 }
 
-/// The envelope: the number of signatures, the one signature, and the message.
+/// Encodes the signed off-chain message: the number of signatures, the one signature, and the message.
 pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
     if framed(&produced.bare_key(), content)? != produced.signed_bytes {
         return Err(ChainError::StraySignature);

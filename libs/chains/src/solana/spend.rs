@@ -1,5 +1,7 @@
-//! The facts of a transaction and the signatures that it asks of a key. One instruction that is not understood makes
-//! all of it opaque: a program may do what it likes with a signer that it is given.
+//! Derives the policy facts and the required signatures from a Solana transaction. One unsupported instruction makes the whole transaction opaque, because a program can act with the full authority of any signer passed to it.
+//!
+//! A *signer* here is a Solana account that signs the transaction, not a node. "Our" signers are the request's key or
+//! its children, at the derivation paths that the request names.
 
 use super::address::{COMPUTE_BUDGET, SYSTEM, address, child, is_on_curve, parse_address, token_account};
 use super::call::{self, Call};
@@ -49,7 +51,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
     Ok(Decoded { facts, jobs: Jobs::new(jobs.collect())?, account_nonce: None })
 }
 
-/// Our children that sign, by their addresses.
+/// Maps the address of each of our signers to its derivation path.
 fn signers(
     wallet: &Wallet,
     named: &[DerivationPath],
@@ -263,7 +265,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the path of one of our signers, if operators would find funds at that path.
+    /// Returns the path of one of our signers, if funds sent there cannot go unnoticed: the path is the root, is scanned by ordinary wallets, or is our only signer.
     fn own_path(&self, key: &Key) -> Option<&DerivationPath> {
         self.ours.get(key).filter(|path| path.is_root() || self.wallet.is_watched(path) || self.is_only_signer(path))
     }
@@ -273,7 +275,7 @@ impl Reader<'_> {
         self.ours.values().all(|other| other == path)
     }
 
-    /// Records a payout. A transfer to one of our own signers counts as kept instead, as when deposits are swept to the
+    /// Records a payout. A transfer to one of our own signers is recorded in `retained` instead, as when deposits are swept to the
     /// fee payer.
     fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {

@@ -32,8 +32,7 @@ pub(super) struct Domain {
 }
 
 impl Domain {
-    /// Reads the domain by `types.EIP712Domain`, in that order, because viem and MetaMask hash that type. ethers is
-    /// given no such type, and makes one of the members that are there.
+    /// Reads the domain by `types.EIP712Domain`, in that order, because viem and MetaMask hash that type. If the document does not declare the type, it is inferred from the members present, as ethers does.
     pub(super) fn parse(json: Json, types: &Types) -> Result<Self, BadTypedData> {
         let mut given = json.into_map("domain")?;
         if let Some((unknown, _)) = given.iter().find(|(key, _)| MEMBERS.iter().all(|(_, _, member)| member != key)) {
@@ -81,7 +80,7 @@ impl Domain {
         self.separator
     }
 
-    /// The chain id in the salt of a domain that has no other. Tokens that were bridged to Polygon have it there
+    /// Returns the chain ID stored in `salt`, if the domain has a contract but no `chainId`. Tokens that were bridged to Polygon have it there
     /// (pos-portal, `EIP712Base`), because their message signing was made for wallets that are on another chain.
     pub(super) fn chain_in_salt(&self) -> Option<U256> {
         let (None, Some(_), Some(Scalar::FixedBytes(salt))) = (self.chain_id, self.contract, &self.salt) else {

@@ -73,7 +73,7 @@ pub enum BadTypedData {
         /// Its name.
         name: String,
     },
-    /// A name or a definition that no compiler takes.
+    /// A type definition has an invalid type name or member.
     #[error("`{name}` is not valid in a type definition: {why}")]
     Type {
         /// Its name.
@@ -81,7 +81,7 @@ pub enum BadTypedData {
         /// The reason that it is invalid.
         why: &'static str,
     },
-    /// The message is the domain.
+    /// `primaryType` is `EIP712Domain`.
     #[error("primaryType must be a type of the message, not EIP712Domain")]
     PrimaryType,
     /// `primaryType` is missing and cannot be inferred.
@@ -90,7 +90,7 @@ pub enum BadTypedData {
         /// The types that no other type refers to.
         candidates: String,
     },
-    /// The message is there under both of its names.
+    /// The document has both `message` and its alias `value`.
     #[error("`message` and `value` are both present; remove the one that is not to be signed")]
     TwoMessages,
     /// The document is too large to display.

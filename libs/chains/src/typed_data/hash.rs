@@ -1,5 +1,4 @@
-//! `hashStruct` and `encodeData` of EIP-712, over values that are checked on the way. Members that no type has are
-//! passed over, as viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
+//! `hashStruct` and `encodeData` of EIP-712, which also validate each value against its type. Members that their struct's type does not declare are ignored, as viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
 
 use super::fault::BadTypedData;
 use super::json::{Json, invalid_value};
@@ -56,7 +55,7 @@ pub(super) struct StructHasher<'a> {
     types: &'a Types,
     type_hashes: BTreeMap<&'a str, B256>,
     fields: Fields,
-    /// How long all leaves are as text, with their paths.
+    /// The total displayed length of the scalar values collected so far, including their paths.
     display_bytes: usize,
 }
 
@@ -138,12 +137,12 @@ impl<'a> StructHasher<'a> {
     }
 }
 
-/// Where in the document a part of the message is. Rules and people see the paths within the message.
+/// Prefixes a path with `message`, for errors. Rules and approvers see paths without that prefix.
 fn full_path(path: &str) -> String {
     if path.is_empty() { "message".into() } else { format!("message.{path}") }
 }
 
-/// Reads a value of that type, in the form in which one writes it.
+/// Parses a JSON value as the given scalar type.
 pub(super) fn scalar(atom: Atom, value: &Json, path: &str) -> Result<Scalar, BadTypedData> {
     let read = match (atom, value) {
         (Atom::Bool, Json::Bool(b)) => Some(Scalar::Bool(*b)),
@@ -179,7 +178,7 @@ fn bytes(value: &Json) -> Option<Vec<u8>> {
         return bytes.iter().map(byte).collect();
     }
     let Json::Text(text) = value else { return None };
-    // The decoder would pass over another 0x.
+    // Check the digits first, because `hex::decode` would accept a second `0x` prefix.
     let digits = text.strip_prefix("0x").filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()))?;
     hex::decode(digits).ok()
 }

@@ -14,7 +14,7 @@ pub(super) enum Json {
     Bool(bool),
     /// As decimal digits, with a `-` where it is negative.
     Number(String),
-    /// With a fraction, an exponent or more digits than a double holds: readers of JSON make different numbers of it.
+    /// A number with a fraction, an exponent or more digits than a double holds. JSON parsers may disagree on its value.
     Rounded,
     Text(String),
     List(Vec<Json>),
@@ -26,7 +26,7 @@ pub(super) enum Json {
 pub(super) fn parse(edition: Edition, content: &[u8]) -> Result<Json, BadTypedData> {
     let json: Json = serde_json::from_slice(content).map_err(|e| BadTypedData::Json { message: e.to_string() })?;
     Ok(match edition {
-        // This edition takes every number that 64 bits hold.
+        // Bundle edition 1 accepts every 64-bit integer, even one that a double would round.
         Edition::One => json,
         Edition::Two => json.with_source_numbers(&mut number_texts(str::from_utf8(content).unwrap_or_default())),
     })

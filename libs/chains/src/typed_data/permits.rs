@@ -4,6 +4,9 @@
 //!
 //! Any other message that is named like a permit and has a spender counts as an unlimited allowance, because its real
 //! extent is unknown.
+//!
+//! A *permit* here is a signed EIP-712 message, not a Cedar rule, and Permit2's *witness* is unrelated to witness
+//! nodes. An allowance's `registry` is the contract that records it: the token contract itself, or Permit2.
 
 use super::domain::Domain;
 use super::hash::Scalar;

@@ -1,4 +1,4 @@
-//! Transactions of Safe (`SafeTx`), whose owners sign them as typed data. The call within is read like a transaction's.
+//! Decodes transactions of the Safe multisig wallet (`SafeTx`), which its owners sign as EIP-712 typed data. The inner call is decoded like the call of an ordinary EVM transaction.
 
 use super::values::Values;
 use crate::evm::{contract_call_facts, delegated_call, lower_hex};
@@ -13,7 +13,7 @@ const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operatio
 
 /// Safe's `MultiSend` and `MultiSendCallOnly`, which make several calls for a Safe that delegates to them: versions
 /// 1.1.1 to
-/// 1.5.0 at every address that `safe-deployments` names. Code elsewhere may do anything, whatever it is called.
+/// 1.5.0 at every address that `safe-deployments` names. A contract at any other address is not trusted.
 const MULTI_SEND: [Address; 11] = [
     address!("0x8D29bE29923b68abfDD21e541b9374737B49cdAD"),
     address!("0xA238CBeb142c10Ef7Ad8442C6D1f9E89e07e7761"),

@@ -1,4 +1,4 @@
-//! The types of a document, as EIP-712 writes them.
+//! Parses the `types` member of an EIP-712 document, and implements `encodeType`.
 
 use super::domain;
 use super::fault::BadTypedData;
@@ -21,7 +21,7 @@ pub(super) struct Types(BTreeMap<String, Vec<Member>>);
 /// A member of a struct.
 pub(super) struct Member {
     pub(super) name: String,
-    /// As written.
+    /// The member's type as written in the document, such as `uint256[]`.
     pub(super) type_name: String,
     pub(super) kind: Kind,
 }
@@ -130,7 +130,7 @@ impl Types {
 }
 
 impl Kind {
-    /// The struct that it is made of, if any.
+    /// Returns the struct's name if this type is a struct, or an array of structs.
     fn structure(&self) -> Option<&str> {
         match self {
             Self::Atom(_) => None,

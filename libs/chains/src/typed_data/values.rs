@@ -1,10 +1,10 @@
-//! The values of a message by their paths, for code that knows what the message's type means.
+//! Looks up the values of an EIP-712 message by path, such as `details.amount`. The decoders of known message types use it.
 
 use super::Fields;
 use super::hash::Scalar;
 use alloy_primitives::{Address, U256};
 
-/// The values.
+/// The scalar values of one message. Each accessor returns `None` if the path is absent or has another type.
 #[derive(Clone, Copy)]
 pub(super) struct Values<'a>(pub(super) &'a Fields);
 

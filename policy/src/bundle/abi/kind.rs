@@ -1,4 +1,4 @@
-//! How rules see the arguments of a contract's functions, by their types.
+//! Maps the Solidity types and values of contract function arguments to the Cedar types and values that rules use.
 
 use crate::error::Problem;
 use alloy_dyn_abi::{DynSolType, DynSolValue};
@@ -20,7 +20,7 @@ const LIST_MAX: usize = 64;
 /// The maximum length of a string or bytes argument.
 const TEXT_MAX_BYTES: usize = 1024;
 
-/// Longest name of an argument or of a type: no contract comes near.
+/// The maximum length of an argument name or type name. Names in real contracts are much shorter.
 const NAME_MAX_BYTES: usize = 64;
 
 /// The widest unsigned integer type that always fits in Cedar's signed `Long`.
@@ -29,20 +29,20 @@ const LONG_UINT_BITS: usize = 56;
 /// The widest signed integer type that fits in Cedar's `Long`.
 const LONG_INT_BITS: usize = 64;
 
-/// How rules see an argument.
+/// The type of an argument in rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Kind {
     Address,
     Bool,
-    /// A number that always fits: Cedar's `Long`.
+    /// An integer whose Solidity type always fits in Cedar's 64-bit `Long`.
     Long {
         signed: bool,
     },
-    /// A number that may not fit: its decimal digits.
+    /// An integer that may overflow a `Long`. Rules see it as a string of decimal digits.
     Digits {
         signed: bool,
     },
-    /// An amount of an asset, in whole units.
+    /// An amount of an asset. Rules see a decimal in whole units, such as 1.5 ETH, rather than wei.
     Units {
         symbol: String,
         decimals: u8,

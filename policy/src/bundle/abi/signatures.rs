@@ -59,7 +59,7 @@ fn function(text: &str) -> Result<Option<Function>, &'static str> {
     }))
 }
 
-/// Splits a text at the parenthesis that closes the one before the text.
+/// Splits the text that follows an opening parenthesis at the matching closing parenthesis.
 fn split_at_closing_paren(text: &str) -> Option<(&str, &str)> {
     let mut open = 1_usize;
     let end = text.find(|c: char| {

@@ -13,7 +13,7 @@ use toml::Spanned;
 /// Stands for all tenants.
 const ALL: &str = "*";
 
-/// One rule for viewing. Without `tenants` it shows no request.
+/// A grant of read access to one user group. An entry that omits `tenants` in the file gives access to no requests.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct View {
     /// The user group that the view applies to.
@@ -111,8 +111,7 @@ impl UserAccess {
         self.views.iter().any(|view| view.covers(tenant, key))
     }
 
-    /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and operators need the nodes
-    /// screen to freeze.
+    /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and users who operate a client need the nodes screen to request a freeze.
     pub fn can_open(&self, screen: Screen) -> bool {
         let by_role = match screen {
             Screen::Rules => self.admin,

@@ -16,7 +16,7 @@ pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) ->
         return Some("card actions use a token domain, not a key; set `domain` instead");
     }
     if action.is_some() && !is_card_action && scope.domain.is_some() {
-        return Some("this action is for keys, and not for a token domain");
+        return Some("this action is for keys, and not for a token domain; set `key` instead of `domain`");
     }
     if moves_no_value && filters_on_value {
         return Some("this action moves nothing; leave out `asset`, `to` and `list`");

@@ -55,14 +55,14 @@ fn is_address(word: &str) -> bool {
     }
 }
 
-/// Whether a word was meant as an address of Bitcoin or Solana. Long words of any language have no digits.
+/// Whether a word was meant as an address of Bitcoin or Solana. A digit distinguishes a mistyped address from a long word in a payee's name.
 pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
     let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
     let is_iban = has_iban_prefix(word) && word.len() <= IBAN_MAX_CHARS;
     is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || any_address(word).is_some())
 }
 
-/// Two letters and two digits.
+/// Whether the word starts like an IBAN, with two letters and two digits.
 fn has_iban_prefix(word: &str) -> bool {
     matches!(word.as_bytes(), [a, b, c, d, ..]
         if a.is_ascii_alphabetic() && b.is_ascii_alphabetic() && c.is_ascii_digit() && d.is_ascii_digit())

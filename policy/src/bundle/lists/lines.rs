@@ -1,4 +1,4 @@
-//! Lines of a list: `ADDRESS = NAME`, or the columns of a spreadsheet.
+//! Splits the lines of a payee list (`lists/*.txt`) into fields. A line is either `ADDRESS = NAME` or a row exported from a spreadsheet. An *entry* is the field that holds the address or bank account.
 
 use super::detect;
 
@@ -25,11 +25,10 @@ pub(super) fn single_field(line: &str) -> Vec<Field<'_>> {
     if text.is_empty() { Vec::new() } else { vec![(entry.len() - entry.trim_start().len(), text)] }
 }
 
-/// The fields of a line that are not empty. The separator is the first that makes one of them an entry, so that a name
-/// may have the other separators in it.
+/// Returns the non-empty fields of a line. Each separator in the line is tried in turn until one field is a valid entry. For example, `Smith, John;0x...` is split at the semicolon, and the name keeps its comma.
 ///
 /// # Errors
-/// The byte of a `#` that may begin a comment or belong to a name.
+/// The byte offset of an ambiguous `#`, which could either begin a comment or belong to a name.
 pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Result<Vec<Field<'a>>, usize> {
     let (mut separators, mut start, mut quoted, mut end) = (Vec::new(), 0, false, line.len());
     for (at, c) in line.char_indices() {

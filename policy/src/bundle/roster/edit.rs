@@ -1,4 +1,7 @@
 //! Replaces the nodes in the text of `roster.toml`, and preserves the rest of the file.
+//!
+//! *Voters* are the signers and witnesses. An `[[earlier]]` table records a previous set of voters, so that their
+//! quorum certificates can still be verified.
 
 use super::{NodeToml, RosterToml, read_roster};
 use crate::bundle::{ROSTER, parse};
@@ -10,7 +13,7 @@ use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use toml::Spanned;
 
 /// Returns the text with its nodes replaced by `nodes`. New nodes are appended. If the voters change, the current ones
-/// are added to `[[earlier]]`, together with the keys that the change abandons.
+/// are added to `[[earlier]]`, together with `keys_lost`, the keys that are declared lost with this change.
 ///
 /// # Errors
 /// When the text is not a valid roster, before or after the edit.

@@ -45,7 +45,7 @@ pub(crate) fn hex(text: &str) -> Option<String> {
     }
 }
 
-/// A bank: `XXX` at the end of a BIC stands for the bank itself.
+/// Normalizes a bank identifier. The BIC branch code `XXX` means the head office, and is dropped.
 pub(crate) fn bank(text: &str) -> Option<String> {
     if text.is_empty() {
         return Some(String::new());
@@ -75,7 +75,7 @@ pub(crate) fn typed_data_value(value: &str) -> Option<String> {
     (normalized != value).then_some(normalized)
 }
 
-/// A decimal of Cedar in ten-thousandths.
+/// Parses a Cedar decimal into ten-thousandths: `1.5` becomes 15,000.
 pub(crate) fn ten_thousandths(text: &str) -> Option<i64> {
     let (whole, part) = text.split_once('.')?;
     format!("{whole}{part:0<4}").parse().ok()

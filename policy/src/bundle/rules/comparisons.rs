@@ -1,4 +1,7 @@
 //! Checks comparisons of request fields with literals. Each literal must be a possible value of the field.
+//!
+//! A field's *form* is the kind of value that it holds, such as an address or a currency code. Rules are inspected in
+//! Cedar's JSON representation.
 
 use super::canonical;
 use super::ranges::{canonical_operator, range};
@@ -46,7 +49,7 @@ impl Definitions<'_> {
                 Literal::Text(text) => self.text(*form, text, alternatives),
                 number => range(*form, &path, operator, *number, swapped),
             });
-            // The literal is wrong only if no form fits: two contracts may call different things by one name.
+            // The literal is wrong only if no form fits: two contracts may have arguments with the same name but different types.
             findings.collect::<Option<Vec<_>>>()?.into_iter().next()
         };
         literals.iter().filter_map(check).collect()
@@ -250,7 +253,7 @@ fn key_attribute(form: Form, text: &str) -> (bool, &'static str, &'static str) {
     }
 }
 
-/// Why a request is unlikely to have this text, although it may.
+/// Returns the reason why a literal is probably a typo, although a request could contain it.
 fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
     let code = || text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
     let (known, why) = match form {
@@ -283,7 +286,7 @@ fn check_typed_value(text: &str, alternatives: &[&str]) -> Option<Finding> {
     (!both).then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
 }
 
-/// How rules see an argument of a call.
+/// Returns the form of a contract call argument, or `None` if literals are not checked against its type.
 fn argument_form(kind: &Kind) -> Option<Form> {
     match kind {
         Kind::Address => Some(Form::Address),

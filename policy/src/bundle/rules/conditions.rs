@@ -28,8 +28,7 @@ pub(super) struct ConditionCache<'a> {
     results: Vec<Option<bool>>,
 }
 
-/// The attribute that a record lacked, if that is the error. Cedar has it only in the message; if that ever changes,
-/// the error counts as any other and denies.
+/// The attribute that a record lacked, if that is the error. Cedar exposes the name only in its message. If that wording changes, the error is treated as an ordinary evaluation error, which denies the request.
 pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
     let EvaluationError::RecordAttrDoesNotExist(absent) = error else { return None };
     absent.to_string().split('`').nth(1).map(str::to_owned)
@@ -49,7 +48,7 @@ impl Conditions {
         Ok(number)
     }
 
-    /// The condition of this number in the author's words.
+    /// Returns the source text of the condition at this index.
     pub(super) fn display(&self, number: usize) -> &str {
         self.list.get(number).map_or("", |condition| &condition.display)
     }
@@ -60,7 +59,7 @@ impl Conditions {
 }
 
 impl ConditionCache<'_> {
-    /// Whether the condition of this number is false, or reads a record for which `is_missing` holds.
+    /// Whether the condition at this index is false, or reads a record for which `is_missing` holds.
     pub(super) fn is_refuted(&self, number: usize, is_missing: impl Fn(&str) -> bool) -> bool {
         let Some(condition) = self.conditions.list.get(number) else { return false };
         match eval_expression(self.request, self.entities, &condition.expression) {
@@ -69,7 +68,7 @@ impl ConditionCache<'_> {
         }
     }
 
-    /// Whether the condition of this number holds. One that cannot be evaluated does not.
+    /// Whether the condition at this index holds. Returns `false` if evaluation fails.
     pub(super) fn holds(&mut self, number: usize) -> bool {
         let (Some(condition), Some(cached)) = (self.conditions.list.get(number), self.results.get_mut(number)) else {
             return false;

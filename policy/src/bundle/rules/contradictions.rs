@@ -1,4 +1,4 @@
-//! Conditions that never hold, because one field would have to be two things at once.
+//! Finds rule conditions that can never hold, such as `context.tx.asset == "ETH" && context.tx.asset == "DAI"`.
 
 use super::comparisons::{path, sides};
 use super::references::Finding;
@@ -17,7 +17,7 @@ pub(super) fn contradictions(rule: &Value) -> Vec<Finding> {
     found
 }
 
-/// Compares expressions that must all hold, the last one first.
+/// Reports conflicting equalities among expressions that must all hold. `expressions` is processed as a stack.
 fn check_conjunction(mut expressions: Vec<&Value>, found: &mut Vec<Finding>) {
     let mut equal: BTreeMap<Vec<&str>, &Value> = BTreeMap::new();
     while let Some(expression) = expressions.pop() {
@@ -65,7 +65,7 @@ fn equality(expression: &Value) -> Option<(Vec<&str>, &Value)> {
     }
 }
 
-/// A literal as `source::literal` finds it.
+/// Returns a literal's text without quotes, which is used to locate it in `policy.cedar`.
 fn literal_text(value: &Value) -> String {
     let entity = value.get("__entity").unwrap_or(value);
     let text = value.as_str().or_else(|| entity.get("id")?.as_str());

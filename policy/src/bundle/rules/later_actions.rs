@@ -1,5 +1,7 @@
 //! Compatibility for bundles that predate the actions of later editions. No such bundle permits them, because a permit
 //! must name its actions. A forbid with an unconstrained action covers them too, and must still load.
+//!
+//! A *later action* is one that was added after bundle edition 1, such as `retire_key`.
 
 use super::references;
 use crate::bundle::actions;
@@ -7,8 +9,7 @@ use cedar_policy::{ActionConstraint, Policy, PolicySet, Schema, ValidationMode, 
 use serde_json::json;
 use tally_domain::Edition;
 
-/// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack;
-/// such an error denies the request.
+/// Whether a rule with an unconstrained action names no later action, and validates for all edition 1 actions. Such a rule may read context fields that a later action lacks. Evaluation then fails, which denies the request.
 pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bool {
     without_later_actions(policy).is_some_and(|set| {
         Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()

@@ -1,5 +1,4 @@
-//! Names in rules that must exist. Cedar takes a misspelt list for an empty one and a misspelt word for one that never
-//! matches, and a `forbid` with such a name forbids nothing.
+//! Checks that the names in rules are defined in the bundle. Cedar treats a misspelt list as empty, and a misspelt string simply never matches, so a `forbid` with such a typo would silently forbid nothing.
 
 use super::contradictions::contradictions;
 use crate::bundle::{
@@ -74,7 +73,7 @@ fn entity_of(fields: &serde_json::Map<String, Value>) -> Option<(&str, &str)> {
 }
 
 impl Definitions<'_> {
-    /// A literal such as `List::"vendors"`. Keys need not exist yet, and actions are the schema's.
+    /// Checks an entity literal such as `List::"vendors"`. Keys need not exist yet, and schema validation has already checked that actions exist.
     fn entity(&self, kind: &str, id: &str) -> Option<Finding> {
         let (exists, what, hint) = match kind {
             "List" => (self.lists.contains_key(id), "list", "lists are the files lists/*.txt of the bundle"),
@@ -91,10 +90,10 @@ impl Definitions<'_> {
                 return address(self.warnings.edition(), id).map(|problem| Finding::new(id, problem, Edition::One));
             }
             "Account" => return account(id),
-            // Nodes of the first release cannot load such a rule. Requiring edition 2 stops the bundle from locking
+            // Nodes of version 0.1 cannot load such a rule. Requiring edition 2 stops the bundle from locking
             // them out.
             "Action" if actions::built_in(id).is_some_and(|action| self.warnings.edition() < action.since) => {
-                let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares" };
+                let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares (refresh, repair, reshare)" };
                 return Some(Finding::new(id, problem, Edition::One));
             }
             "Key" => return self.key(id),

@@ -72,7 +72,7 @@ fn unknown_literals(operator: &str, operands: &Value, providers: &RiskProviders)
         "verdict" if provider.verdicts.iter().all(|known| known.as_str() != literal) => {
             Some(Finding::new(literal, unknown("verdict", literal), Edition::Two))
         }
-        // Only a warning, because it must be easy to withdraw a model.
+        // Only a warning, so that a scoring model can be removed from `sources.toml` without editing the rules.
         "model" if provider.models.iter().all(|known| known.as_str() != literal) => {
             Some(Finding::warning(literal, unknown("model", literal)))
         }
@@ -104,7 +104,7 @@ fn out_of_range(operator: &str, operands: &Value, providers: &RiskProviders) -> 
     is_constant.then(|| Finding::new(&given.to_string(), problem, Edition::Two))
 }
 
-/// The risk provider and field that `context.SOURCE.FIELD` refers to.
+/// The risk provider and field that `context.PROVIDER.FIELD` refers to.
 fn field<'a>(expression: &'a Value, providers: &'a RiskProviders) -> Option<(&'a RiskProvider, &'a str)> {
     let outer = expression.get(".")?;
     let inner = outer.get("left")?.get(".").filter(|inner| inner.get("left").is_some_and(is_context))?;

@@ -26,21 +26,21 @@ pub(super) struct Scopes {
     /// Each scope as an unconditional permit whose ID is its index in `list`, grouped by the actions that it names, if
     /// any.
     by_actions: BTreeMap<Option<Vec<EntityUid>>, PolicySet>,
-    /// The numbers of the scopes that match a principal, an action and a resource.
+    /// The indices of the scopes that match a principal, an action and a resource.
     matching: Mutex<HashMap<[Option<EntityUid>; 3], BTreeSet<usize>>>,
 }
 
 struct Scope {
     permit: Template,
     id: PolicyId,
-    /// Its rules without their scope.
+    /// The rules that have this scope, reduced to their effect and conditions.
     rules: PolicySet,
 }
 
 /// Cedar's answer to a request.
 #[derive(Default)]
 pub(super) struct MatchResult {
-    /// Numbers of the scopes that match.
+    /// The indices of the scopes that match.
     pub(super) scopes: BTreeSet<usize>,
     /// The matching rules. If a forbid in a scope matches, that scope's permits are omitted.
     pub(super) rules: BTreeSet<String>,
@@ -119,7 +119,7 @@ impl Scopes {
         MatchResult { scopes, ..matched }
     }
 
-    /// The numbers of the scopes that match.
+    /// The indices of the scopes that match.
     fn find(&self, matched: &mut MatchResult, request: &Request, entities: &Entities) -> BTreeSet<usize> {
         let covers = |named: &EntityUid| {
             request.action().is_none_or(|requested| named == requested || entities.is_ancestor_of(named, requested))

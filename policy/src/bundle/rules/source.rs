@@ -165,8 +165,7 @@ pub(super) fn annotation(tokens: &[Token<'_>], name: &str) -> Option<usize> {
     })
 }
 
-/// Returns the byte offset of the string or number with this content. For a decimal that was completed for Cedar, finds
-/// the author's text.
+/// Returns the byte offset of the string or number with this content. A decimal matches with or without a trailing `.0`.
 pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
     let number = content.strip_prefix('-').unwrap_or(content);
     let is = |t: &&Token<'_>| match t.kind {
@@ -183,9 +182,9 @@ pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
 /// A condition of a rule.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ConditionText {
-    /// As it is shown: the author's words on one line, without comments.
+    /// The condition's source text for display, on one line and without comments.
     pub(super) display: String,
-    /// The same as an expression that is true when the condition holds.
+    /// A Cedar expression that is true when the condition holds.
     pub(super) expression: String,
 }
 
@@ -267,7 +266,7 @@ pub(super) struct NormalizedText {
 const PLACES: &str = ".0";
 
 impl NormalizedText {
-    /// Cedar demands digits on both sides of a decimal's point; people write whole units without one.
+    /// Rewrites `decimal("5")` as `decimal("5.0")`, because Cedar requires digits on both sides of the decimal point.
     pub(super) fn new(source: &str) -> Self {
         let mut text = String::with_capacity(source.len());
         let mut inserted = Vec::new();

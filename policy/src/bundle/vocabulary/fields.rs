@@ -15,13 +15,13 @@ pub(crate) enum Form {
     Bool,
     /// Free text.
     Text,
-    /// An address, or none.
+    /// An address, or an empty string.
     Address,
     /// A bank account.
     Account,
     /// The arguments of a call: the ABI says what they are.
     Args,
-    /// An amount in whole units.
+    /// A decimal amount in whole units, such as 1.5 ETH.
     Amount,
     /// A whole number of this range.
     Number { from: i64, to: i64, range: &'static str },
@@ -35,11 +35,11 @@ pub(crate) enum Form {
     AllowanceMethod,
     /// A chain listed in `assets.toml`. Content for other chains is not decoded.
     DecodedChain,
-    /// Any chain, or none.
+    /// Any chain, or an empty string.
     Chain,
-    /// Decimal digits, or nothing.
+    /// Decimal digits, or an empty string.
     Digits,
-    /// 32 bytes in hex, or nothing.
+    /// 32 bytes in hex, or an empty string.
     Salt,
     /// Bytes in hex.
     Hex,
@@ -51,17 +51,17 @@ pub(crate) enum Form {
     Pairs,
     /// Names of nodes, which may join the roster later.
     Nodes,
-    /// A bank, or none.
+    /// A bank, or an empty string.
     Bank,
-    /// The names of a bank.
+    /// The set of one bank's identifiers: BICs and clearing numbers.
     Banks,
     /// A currency.
     Currency,
-    /// The currency of an account, or none.
+    /// The currency of an account, or an empty string.
     AccountCurrency,
-    /// A service level of ISO 20022, or none.
+    /// A service level of ISO 20022, or an empty string.
     Service,
-    /// A local instrument of ISO 20022, or none: there are hundreds.
+    /// A local instrument of ISO 20022, or an empty string. There are hundreds of codes, so only the format is checked.
     Instrument,
     /// A key's backing: threshold or HSM.
     Backing,

@@ -1,4 +1,4 @@
-//! Risk provider attestations in a case: `statements = { risk = { score = 12 } }`.
+//! Parses the risk provider attestations in a policy test case: `statements = { risk = { score = 12 } }`.
 
 use super::{CaseAction, CaseToml, Reader};
 use crate::bundle::NAME_FORM;

@@ -1,4 +1,4 @@
-//! Cases for EVM chains: transfers, allowances, typed data, and calls of contracts.
+//! Parses policy test cases for EVM chains: transfers, allowances, typed data, and calls of contracts.
 
 use super::{Reader, TIME_FORM, parse_utc};
 use crate::error::{BundleError, Problem};

@@ -1,4 +1,4 @@
-//! Cases for Bitcoin and Solana.
+//! Parses the `spend` table of a policy test case, which describes a Bitcoin or Solana transaction.
 
 use super::Reader;
 use crate::error::{BundleError, Problem};
@@ -6,7 +6,7 @@ use tally_domain::facts::{AssetRef, DurableNonce, Payee, Payout, SelfPayment, Sp
 use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, Network};
 use toml::Spanned;
 
-/// A transaction. Amounts are in whole units.
+/// A transaction. Amounts are decimal strings in whole units: BTC or SOL, not satoshis or lamports.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpendToml {

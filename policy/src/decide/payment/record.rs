@@ -1,10 +1,10 @@
-//! One transfer as rules see it, and which transfers no rule can tell apart.
+//! Builds the Cedar record `context.payment` for one bank transfer, and groups transfers into equivalence classes that no rule can distinguish.
 //!
 //! A payroll file has thousands of transfers that differ in payee and amount. Cedar is evaluated only once for each
 //! [`Class`] of them. The results equal those of evaluating every transfer, because rules can do little with these two
 //! fields:
 //!
-//! - An `Account` has no attributes. A rule can ask for its lists, and compare it with a literal or with the debtor.
+//! - An `Account` has no attributes. A rule can test its list membership, and compare it with a literal or the debtor.
 //! - A `decimal` has no arithmetic, and strict validation lets a rule make one only from a literal. A rule can compare
 //!   the amount with such literals and with the total.
 

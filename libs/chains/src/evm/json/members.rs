@@ -40,7 +40,7 @@ pub(super) enum Field<T> {
     Absent,
     /// The field is invalid, and the error has been recorded.
     Invalid,
-    /// Its value, and the name that it has.
+    /// The field is valid. Holds its name as written in the JSON, and its value.
     Present(String, T),
 }
 
@@ -87,12 +87,12 @@ impl Members {
         OtherDocument::of(&names).filter(|kind| *kind != OtherDocument::Transaction)
     }
 
-    /// Whether it has that field.
+    /// Whether an unread member has this name, ignoring case and underscores.
     pub(super) fn has(&self, known: &str) -> bool {
         self.remaining.iter().any(|(name, _)| same_name(known, name))
     }
 
-    /// Forgets members that say nothing about the transaction.
+    /// Drops the members that match `predicate`, so that they are not reported as unknown.
     pub(super) fn discard(&mut self, predicate: impl Fn(&str, &Value) -> bool) {
         self.remaining.retain(|(name, value)| !predicate(name, value));
     }

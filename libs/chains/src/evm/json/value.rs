@@ -1,4 +1,4 @@
-//! Values as libraries write them: numbers, bytes, addresses and access lists.
+//! Parses the values of a JSON transaction in the formats that Ethereum libraries produce: numbers, bytes, addresses and access lists.
 
 use super::error::BadTransactionRequest as Bad;
 use crate::evm::AccessListItem;
@@ -24,7 +24,7 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
     let given = || excerpt(&as_written.map_or_else(|| value.to_string(), str::to_owned));
     let bad = || Bad::Number { field: field.into(), given: given() };
     let rounded = || Bad::Rounded { field: field.into(), given: given() };
-    // A text of digits alone can only be too large.
+    // The digits are already validated, so parsing can fail only by overflow.
     let sized =
         |digits: &str, radix| U256::from_str_radix(digits, radix).map_err(|_| Bad::TooLarge { field: field.into() });
     let text = match value {
@@ -48,7 +48,7 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
     }
 }
 
-/// How many coins are sent; web3.js writes none as `0x`.
+/// Parses the transaction's value in wei. web3.js writes zero as `0x`.
 pub(super) fn wei(field: &str, value: &Value) -> Result<U256, Bad> {
     if value == "0x" { Ok(U256::ZERO) } else { number(field, value) }
 }
@@ -93,7 +93,7 @@ pub(super) fn kind(field: &str, value: &Value) -> Result<u64, Bad> {
 const CHAIN_NAMES: [(&str, u64); 6] =
     [("mainnet", 1), ("ropsten", 3), ("rinkeby", 4), ("goerli", 5), ("kovan", 42), ("sepolia", 11_155_111)];
 
-/// The chain's id; viem has the chain beside it, as an object with the `id`, and web3.js its name.
+/// Parses a chain ID from a number, a CAIP-2 ID, an object with an `id` member (viem) or a chain name (web3.js).
 pub(super) fn chain_id(field: &str, value: &Value) -> Result<u64, Bad> {
     let named = |text: &str| CHAIN_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, id)| *id);
     match value {
@@ -129,13 +129,13 @@ pub(super) fn bytes(field: &str, value: &Value) -> Result<Vec<u8>, Bad> {
         .map_err(|_| bad(format!("it has {} digits, an odd number, and each byte has two", digits.len())))
 }
 
-/// The address; in viem's `account` it is a member.
+/// Parses an address from a string, or from the `address` member of an object such as viem's `account`.
 pub(super) fn address(field: &str, value: &Value, chain_id: Option<u64>) -> Result<[u8; 20], Bad> {
     let text = value.as_str().or_else(|| value.get("address")?.as_str()).map_or_else(|| value.to_string(), Into::into);
     parse_evm_address_on(chain_id.as_slice(), &text).map_err(|source| Bad::Address { field: field.into(), source })
 }
 
-/// A list of objects, or of pairs, or an object of lists, as ethers takes it, too.
+/// Parses an EIP-2930 access list in the forms that ethers accepts: a list of objects, a list of `[address, keys]` pairs, or a map from addresses to storage keys.
 pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> Result<Vec<AccessListItem>, Bad> {
     let bad = || Bad::AccessList { field: field.into() };
     let item = |account: &Value, keys: &Value| {
