@@ -89,7 +89,7 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
     let metrics = Arc::new(Metrics::default());
     let hsm: Arc<dyn Hsm> = Arc::new(MeteredHsm::new(writable.connect_hsm(&config)?, metrics.clone()));
     if hsm.identity() != own.identity {
-        bail!("the identity key in the HSM is not the one that the roster names for `{}`", config.name);
+        bail!("the identity key in the HSM is not the one that the roster names for `{}`; check that [hsm] selects this node's HSM", config.name);
     }
     let unverified = log_check::verify_tail(&*store, &config, &hsm.identity())?;
     let (boot, earlier_starts) = start_incarnation(&config, &*store, &*hsm, &bundle, begin).await?;
@@ -140,7 +140,7 @@ fn peer_record(store: &dyn Store, node: &NodeName) -> anyhow::Result<PeerRecord>
 }
 
 /// Starts this node's next incarnation, with a fresh boot key certified by its identity key. Also returns the most
-/// recent earlier starts. `begin` goes into the same write batch.
+/// recent earlier starts. The write that records the node's first bundle, if any, goes into the same write batch.
 async fn start_incarnation(
     config: &Config,
     store: &dyn Store,

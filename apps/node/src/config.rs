@@ -353,8 +353,7 @@ impl Log {
                  `tally_node=debug`"
             );
         }
-        // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login,
-        // and that of PostgreSQL every value.
+        // cryptoki logs an error for each mechanism that it has no name for. The NATS client would log its credentials, and the PostgreSQL client would log every query parameter.
         EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,tokio_postgres=off,{TRACE}=off"))
             .context("`log.level` is not a valid log filter")
     }
@@ -436,12 +435,12 @@ impl Config {
     }
 }
 
-/// Endings of files that may be missing when the node starts: a module writes its log later, and a missing
+/// Extensions that mark a value as a path even if the file does not exist. A PKCS#11 module writes its log later, and a missing
 /// configuration must be reported where it was expected.
 const FILE_EXTENSIONS: [&str; 11] = ["cfg", "conf", "db", "ini", "json", "log", "out", "sql", "toml", "txt", "xml"];
 
 /// Whether the value of a module's environment variable is a path. `softhsm2.conf`, `standby/conf` and names of
-/// existing files beside the configuration are paths. The `1`, `Y` and `all` of nShield's settings are not, nor is a
+/// existing files beside the configuration are paths. Values such as `1`, `Y` and `all`, which nShield HSMs use, are not, nor is a
 /// host's address or name, with or without a scheme.
 fn is_path(base: &Path, value: &Path) -> bool {
     let text = value.to_string_lossy();

@@ -4,7 +4,7 @@
 //! drives the sessions of `tally-signer` with real I/O (tokio, SQLite, PKCS#11, peer links). It does not decide
 //! requests: `tally-signer` does that, with `tally-policy`. It never trusts another node's claims about a request.
 //!
-//! Each folder holds one concept and uses only the folders after it in the order of `cargo xtask tidy`.
+//! The modules are layered. `cargo xtask tidy` defines their order, and checks that each uses only those below it.
 
 mod api;
 mod boot;

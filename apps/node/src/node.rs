@@ -56,7 +56,7 @@ pub struct Node {
     pub reshare: Arc<ReshareContext>,
     pub events: Arc<EventsContext>,
     pub activity: Arc<ActivityContext>,
-    /// This node's certificates.
+    /// This node's TLS certificates.
     pub tls: Tls,
     /// Open connections of callers.
     pub connections: Arc<Connections>,

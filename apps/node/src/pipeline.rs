@@ -1,6 +1,9 @@
 //! The request pipeline: verify the intent, evaluate the policy (including approvals), reserve limit budget, do the
 //! work, record the outcome, respond. [`run`] drives it for every action except threshold signing. Each action supplies
 //! an admission function and its [`Work`].
+//!
+//! A `Permit` is the value that admission returns when the policy allows a request. It becomes a `ClearedPermit`, which
+//! the work requires, once budget is reserved on every matching velocity limit.
 
 pub mod approval;
 pub mod limits;
@@ -89,7 +92,7 @@ pub trait Work: Sized + Send {
 }
 
 /// Carries out a client's request. `admit` checks it and asks policy; its last argument is the stored result, if the
-/// same intent was completed before. `admit` is dropped with the decision, and with it any secret input that it owns.
+/// same intent was completed before. `admit` is dropped as soon as the decision is made, which also drops any secret input that it owns.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.
@@ -103,7 +106,7 @@ pub async fn run<W: Work>(
         let intent = request.opened.intent();
         let guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
         deadline::check()?;
-        let _turn = W::prepare(feature, intent).await;
+        let _action_lock = W::prepare(feature, intent).await;
         let previous_result = request.or_log(request::stored_result(ctx, &request.opened)).await?;
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
         // batch, so only the owner may serve it.

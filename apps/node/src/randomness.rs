@@ -61,15 +61,15 @@ mod tests {
     #[test]
     fn generators_with_the_same_state_diverge_after_reseeding() {
         let [first, copy] = draw_in_parent_and_child(|| draw_bytes(rand::rng()));
-        assert_eq!(first, copy, "without a new seed they are the same: this test could not fail");
+        assert_eq!(first, copy, "control: without reseeding, parent and child draw the same bytes");
         let [first, copy] = draw_in_parent_and_child(|| {
             reseed_for_round().unwrap();
             draw_bytes(rand::rng())
         });
-        assert_ne!(first, copy, "what libraries draw from");
+        assert_ne!(first, copy, "the thread-local generator must differ");
         let [first, copy] = draw_in_parent_and_child(|| draw_bytes(reseed_for_round().unwrap()));
-        assert_ne!(first, copy, "what FROST draws from");
+        assert_ne!(first, copy, "the round's generator must differ");
         let [first, copy] = draw_in_parent_and_child(|| draw_bytes(fresh_rng()));
-        assert_ne!(first, copy, "what else is drawn");
+        assert_ne!(first, copy, "a fresh generator must differ");
     }
 }

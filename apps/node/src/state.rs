@@ -59,7 +59,7 @@ macro_rules! extends {
 }
 pub(crate) use extends;
 
-/// The node's handles to the outside, and the cached state that requests and write batches are checked against. Any
+/// The node's handles to its store, HSM and peers, and the cached state that requests and write batches are checked against. Any
 /// other state belongs to a feature.
 pub struct Core {
     /// Configuration.
@@ -89,7 +89,7 @@ pub struct Core {
     pub freezes: Freezes,
     /// Cache of the reservations in limit buckets.
     pub buckets: BucketCache,
-    /// Which peers have sent which certificates of earlier rosters.
+    /// Tracks which peers have sent each quorum certificate that was signed under an earlier roster. Such a certificate is accepted once enough current nodes vouch for it.
     pub vouchers: Vouchers,
     /// What peers have signed about their own state. Also whether a peer has proof that this node was restored from an
     /// older copy.

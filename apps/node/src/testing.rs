@@ -30,7 +30,7 @@ pub fn rpc(body: &[u8], chains: &[u64]) -> Vec<ParsedCall> {
         Body::Batch(calls) => calls,
     };
     let parse = |item: Item| match item {
-        Item::Not(invalid) => ParsedCall::Invalid(invalid.response()),
+        Item::Invalid(invalid) => ParsedCall::Invalid(invalid.response()),
         Item::Notification => ParsedCall::Valid("notification"),
         Item::Call(call) => match Call::read(&call.method, call.params, chains) {
             Ok(Call::Transaction { request, .. }) => ParsedCall::Transaction(request),

@@ -78,9 +78,9 @@ pub(crate) struct Timings {
     pub liveness_max: Duration,
     /// How long a freeze waits for the peers' acknowledgements. The other peers receive it in the background.
     pub freeze_gossip: Duration,
-    /// The same for an approval or a cancellation.
+    /// How long an approval or a cancellation waits for the peers' acknowledgements.
     pub approval_gossip: Duration,
-    /// The same for a policy bundle.
+    /// How long the announcement of a policy bundle waits for the peers' responses.
     pub bundle_gossip: Duration,
     /// How long a node asks its peers about a key name that it does not know.
     pub key_lookup: Duration,
@@ -146,8 +146,8 @@ impl Timings {
     #[cfg(debug_assertions)]
     const TEST: Self = {
         let period = Duration::from_millis(500);
-        // As long as a call to a peer may take, so that only the timeout of the call gives a peer up.
-        let patience = Duration::from_secs(5);
+        // As long as a call to a peer may take, so that a peer counts as unreachable only when the call itself times out.
+        let peer_timeout = Duration::from_secs(5);
         Self {
             // Each round signs and verifies a heartbeat for every peer, which is most of the work of an idle cluster.
             housekeeping: Duration::from_secs(1),
@@ -161,15 +161,15 @@ impl Timings {
             share_trial: period,
             share_retry: Duration::from_secs(2),
             takeover: Duration::from_secs(4),
-            liveness_min: patience,
-            liveness_max: patience,
-            freeze_gossip: patience,
-            approval_gossip: patience,
-            bundle_gossip: patience,
-            key_lookup: patience,
-            key_activation: patience,
+            liveness_min: peer_timeout,
+            liveness_max: peer_timeout,
+            freeze_gossip: peer_timeout,
+            approval_gossip: peer_timeout,
+            bundle_gossip: peer_timeout,
+            key_lookup: peer_timeout,
+            key_activation: peer_timeout,
             key_lock: Duration::from_secs(2),
-            voter_probe: patience,
+            voter_probe: peer_timeout,
             // Less than the five seconds that a client waits for a read.
             index_catch_up: Duration::from_secs(4),
         }

@@ -1,4 +1,4 @@
-//! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the use case; nothing more.
+//! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the module that implements the operation.
 
 mod activity;
 mod approval;
@@ -72,7 +72,7 @@ fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> 
     caller::client(request, node.bundle().roster()).cloned().map_err(|r| reply::status(&r))
 }
 
-/// The state that is shown for an active key that a freeze covers.
+/// The state reported for a key that is active but frozen.
 const FROZEN: &str = "frozen";
 
 /// Whether an active key is shown as frozen.

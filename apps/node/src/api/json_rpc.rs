@@ -75,7 +75,7 @@ impl Endpoint {
         Ok(Some((Arc::new(Self { node: node.clone(), config, key, bodies }), listener)))
     }
 
-    /// Serves until it is aborted. Connections are counted with those of gRPC.
+    /// Serves until it is aborted. JSON-RPC and gRPC share one connection limit.
     pub async fn serve(self: Arc<Self>, listener: TcpListener, tls: Tls, connections: Arc<Connections>) {
         let mut accepted = accept(listener, move || http1_only(&tls), connections);
         while let Some(next) = accepted.next().await {
@@ -96,7 +96,7 @@ impl Endpoint {
     }
 }
 
-/// The node's own certificate, for HTTP/1.1.
+/// The node's TLS server configuration, restricted to HTTP/1.1.
 fn http1_only(tls: &Tls) -> Arc<ServerConfig> {
     let mut server = (*tls.server()).clone();
     server.alpn_protocols = vec![b"http/1.1".to_vec()];

@@ -1,4 +1,4 @@
-//! Serves `GET /metrics` over plain HTTP to a collector beside the node. Only the collector may reach the address.
+//! Serves `GET /metrics` over plain HTTP to a collector beside the node. There is no authentication, so the operator must restrict access to the address.
 
 mod host;
 
@@ -34,7 +34,7 @@ const HSM_STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 struct MetricsPage {
-    /// The sinks that have series.
+    /// The names of all event sinks for which metrics have been exported.
     sinks: parking_lot::Mutex<std::collections::BTreeSet<String>>,
     node: Arc<Node>,
     /// The host names that requests may use.

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use tally_hsm_adapter::PinSource;
 use tally_policy::Bundle;
 
-/// Faults of a configuration, each a sentence; empty if there is none.
+/// Returns one message for each fault in the configuration.
 pub fn check_config(file: &Path) -> Vec<String> {
     let config = match Config::load(file) {
         Ok(config) => config,
@@ -93,7 +93,7 @@ fn check_local_address(name: &str, address: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks each file of `[tls]` by itself and, if all are valid, whether they fit together.
+/// Checks each file of `[tls]` by itself and, if all are valid, whether the private key, the certificate, the CA and the roster match.
 fn check_certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
     let files = &config.tls;
     let each = [

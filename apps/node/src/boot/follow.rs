@@ -1,5 +1,7 @@
 //! Runs a replica as a follower until it becomes the owner. A follower keeps its copy of the store up to date and
 //! relays connections to the owner. At its direct address, it handles calls itself where it can.
+//!
+//! The direct address is `direct_listen` under `[store]`. The owner is the replica that holds the lease in PostgreSQL.
 
 mod direct;
 mod poller;
@@ -73,7 +75,7 @@ pub async fn until_owner(
     let own = Listeners::of(config, section);
     let follower =
         Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot encode the listener addresses")?);
-    // Bind before the first round, because a replica that cannot listen must not become the owner.
+    // Bind before polling PostgreSQL, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
     let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;

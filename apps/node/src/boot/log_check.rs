@@ -108,7 +108,7 @@ pub fn verify_all(store: &dyn Store, config: &Config, identity: &VerifyingKey) -
 }
 
 impl UnverifiedLog {
-    /// Checks the older part of the log, slowly.
+    /// Verifies the older part of the log, pausing between batches to limit CPU use.
     ///
     /// # Errors
     /// An error message for the operator. The node must stop.

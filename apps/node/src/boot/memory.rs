@@ -6,7 +6,7 @@ use std::fs::read_to_string;
 use std::path::Path;
 use tally_hsm_adapter::memory;
 
-/// Tells the operator that memory can be neither locked nor kept out of a swap area.
+/// Tells the operator that swap is enabled and the process cannot lock its memory.
 const SWAP_WARNING: &str = "key shares could be written to the swap area, because this machine has one and this \
      process may not lock its memory: under systemd set `LimitMEMLOCK=infinity` or `MemorySwapMax=0`, in a container \
      allow it no swap or unlimited locked memory (`--ulimit memlock=-1`), or switch swap off (`swapoff -a`)";

@@ -1,5 +1,7 @@
 //! Restores backups into a stopped node. The recovery key stays offline. The node generates a key for this one restore,
 //! and the custodians encrypt a grant to that key.
+//!
+//! A grant holds the keys that decrypt this node's backup files.
 
 mod shares;
 

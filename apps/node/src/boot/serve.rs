@@ -95,7 +95,7 @@ async fn renew_lease(node: Arc<Node>) {
     let Some(ownership) = node.replication.ownership() else { return };
     ownership.end_startup();
     loop {
-        // The writer logs why it fails.
+        // The store's writer thread logs any failure.
         let _failed = disk::commit_direct(&*node.store, WriteBatch::default()).await;
         tokio::time::sleep(timings().housekeeping).await;
     }
@@ -159,7 +159,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
     console::serve(&node).await?;
-    // Health checks wait at the gate too, so their status must be set before it opens.
+    // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
     grpc::health::report(&node, &health).await;
     open.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
@@ -217,7 +217,7 @@ async fn supervise(
 /// Sends this process the signal that an operator would use, because open streams listen for it too.
 fn begin_shutdown() -> anyhow::Result<()> {
     use rustix::process::{Signal, getpid, kill_process};
-    kill_process(getpid(), Signal::TERM).context("cannot stop")
+    kill_process(getpid(), Signal::TERM).context("cannot send SIGTERM to this process to stop the node")
 }
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.

@@ -59,8 +59,7 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle>
     }
 }
 
-/// The bundle that the configuration names, checked as at a first start. If the node has started before, the bundle may
-/// have expired since.
+/// Loads and verifies the bundle that the configuration names. If the node has started before, an expired bundle is accepted.
 ///
 /// # Errors
 /// An error message for the operator.

@@ -1,4 +1,7 @@
 //! Opens the node's store: a file of its own, or a replica's copy with the journal in PostgreSQL.
+//!
+//! The store is always a local SQLite file. With replicas, the owner also appends every change to a journal in
+//! PostgreSQL, encrypted with the journal key, and followers apply it to their own files.
 
 use super::hsm;
 use crate::config::{self, Config};
@@ -28,7 +31,7 @@ pub struct WritableStore {
 }
 
 impl WritableStore {
-    /// Opens the store of a node. None of its replicas may be running it.
+    /// Opens the store of a node. If the node has replicas, none of them may currently be the owner.
     ///
     /// # Errors
     /// An error message for the operator.

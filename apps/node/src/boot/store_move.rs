@@ -12,7 +12,7 @@ use tally_domain::Digest;
 use tally_replica::{MoveProof, Replica};
 use tally_store::SqliteStore;
 
-/// Where a store goes.
+/// The destination of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Destination {
     /// Move the store into the PostgreSQL database configured under `[store]`, for use by replicas.

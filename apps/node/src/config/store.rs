@@ -66,7 +66,7 @@ impl Store {
     }
 
     pub(super) fn check(&self, own: SocketAddr) -> anyhow::Result<()> {
-        // Any later message would show the path, and with it the password.
+        // Reject a URL in place of the path here, because later errors print the path and would reveal the password.
         let file = self.url_file.to_string_lossy();
         ensure!(
             !file.contains("://") && !file.contains("password="),

@@ -1,7 +1,7 @@
 //! Maintains the search index of the audit log (docs/operate/search-and-reports.md), and records the outcomes that
 //! clients report for their signatures.
 //!
-//! A node where nobody searches pays nothing for the index: it follows the log only for a while after a search.
+//! The index is updated only for four days after each query, so it costs nothing on a node that is never searched.
 
 use crate::clock::now;
 use crate::features::events::{EventsContext, reader};
@@ -83,7 +83,7 @@ pub async fn query<T: Send + 'static>(
     ctx.queried_at.store(now().0, Ordering::Relaxed);
     let (permit, ctx) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, ctx.clone());
     let work = move || {
-        let _place = permit;
+        let _permit = permit;
         catch_up(&ctx, timings().index_catch_up, |index, behind| {
             Ok(Indexed { found: run_query(index, behind)?, behind })
         })
@@ -150,7 +150,7 @@ pub async fn report(
         .await
 }
 
-/// Writes a client's outcome into the log.
+/// Logs a client's signed report of what happened to a transaction after it was signed.
 ///
 /// # Errors
 /// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
@@ -164,9 +164,9 @@ pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), 
     let row =
         row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
-        Err(range("reporting an outcome requires bundle edition 2"))
+        Err(range("reporting an outcome requires bundle edition 2; set `edition = 2` in bundle.toml"))
     } else if row.reserved_id.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
-        Err(range("this node has no signature of the request"))
+        Err(range("this node has no signature of the request; report the outcome to a node that has the result"))
     } else if outcome.at > now().plus(CLOCK_TOLERANCE_MS) {
         // A future-dated outcome would count as the latest for too long.
         Err(Reason::ClockSkew.into())

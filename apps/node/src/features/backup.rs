@@ -49,7 +49,7 @@ impl BackupContext {
         &self.backups
     }
 
-    /// Counts the changes in which keys are backed up, since startup.
+    /// The number of times since startup that the set of backed-up threshold keys has changed.
     pub fn coverage_changes(&self) -> u64 {
         self.coverage_changes.load(Ordering::Relaxed)
     }
@@ -59,7 +59,7 @@ impl BackupContext {
     }
 }
 
-/// Encrypts a draft to the recovery key, writes it to the backup directory and reads it back.
+/// Encrypts a backup's plaintext (`draft`) to the recovery key, writes it to the backup directory and reads it back.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.

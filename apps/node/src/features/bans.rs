@@ -1,4 +1,7 @@
-//! Reports this node's bans to its peers, which show them to operators. A node bans a peer only on its own checks.
+//! Reports this node's bans to its peers, which show them to operators. A node bans a peer only if it has itself received an invalid message from that peer.
+//!
+//! A pending check is a record that a node stores before it verifies a peer's messages in threshold ECDSA, and deletes
+//! afterwards. It reveals a verification that a crash interrupted.
 
 pub mod state;
 
@@ -33,7 +36,7 @@ pub fn parse_reported(reported: &[v1::ToldBan]) -> Vec<(KeyName, NodeName)> {
 }
 
 /// Writes a ban whose first write has failed, and retries for as long as it takes. `check` is the pending check of its
-/// session; a signature in one call has none.
+/// session; signing with a presignature, which takes one call, has none.
 pub async fn write_until_stored(ctx: Arc<Core>, ban: BanRow, check: Option<Digest>) {
     loop {
         let mut batch = ban_batch(ban.clone(), &ctx.boot, now());

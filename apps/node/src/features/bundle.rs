@@ -133,7 +133,7 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
 }
 
 fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
-    // An activation is on the disk a moment before it is in memory.
+    // An activation is committed to the store just before the active bundle in memory is replaced.
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
     // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
     // nor time-locked. The vote checks that it removes this particular machine.
@@ -171,7 +171,7 @@ pub fn find(ctx: &BundleContext, name: BundleName) -> Result<Option<KnownBundle>
     Ok(all(ctx)?.into_iter().find(|known| known.row.bundle == name))
 }
 
-/// A signed bundle as this node keeps it, encoded.
+/// Reads the encoded, signed bundle from the store.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.

@@ -112,7 +112,7 @@ impl Work for FreezeWork {
     }
 }
 
-/// Refuses a freeze beyond this node's limit, and a freeze of a single key beyond the tenant's share of that limit.
+/// Refuses a freeze beyond the maximum number of active freezes that this node may impose, and a freeze of a single key beyond the tenant's share of that limit.
 fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal> {
     let freezes = ctx.freezes.ledger();
     freezes.check_quota(ctx.name(), scope, ctx.bundle().roster(), false)?;
@@ -208,7 +208,7 @@ pub async fn propose_unfreeze(
     proposal: v1::ProposeUnfreezeRequest,
 ) -> Result<v1::ProposeUnfreezeResponse, Refusal> {
     let (request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
-    let _turn = UnfreezeWork::prepare(ctx, request.opened.intent()).await;
+    let _action_lock = UnfreezeWork::prepare(ctx, request.opened.intent()).await;
     let statement = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
     Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_out(&statement)) })
 }

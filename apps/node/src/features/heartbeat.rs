@@ -1,12 +1,11 @@
 //! Heartbeats (`Greeting`) between nodes. Each carries the sender's identity, incarnation (start counter), bundle and
 //! audit log size.
 //!
-//! A node that shows an earlier incarnation, or a log that does not extend its previous one, was restored from an older
+//! A node that reports an earlier incarnation, or a log that does not extend its previous one, was restored from an older
 //! copy. It may have lost votes and could cast conflicting ones. It is fenced durably until an operator of this node
 //! accepts it (S-3.5, S-3.6).
 //!
-//! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they
-//! cover stops itself.
+//! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they cover fences itself: it keeps running, but refuses to vote or sign.
 
 mod rollback;
 
@@ -72,8 +71,8 @@ impl HeartbeatContext {
     }
 }
 
-/// The newest edition that this node tells its peers it reads. In a debug build `TALLY_TEST_EDITION` lowers it, so that
-/// tests can show how the peers treat a node of an older release.
+/// The newest bundle edition that this node reports as supported. In a debug build `TALLY_TEST_EDITION` lowers it, so that
+/// tests can show how the peers treat a node of an older software version.
 fn announced_edition() -> Edition {
     let lowered = || Edition::of(std::env::var("TALLY_TEST_EDITION").ok()?.parse().ok()?);
     if cfg!(debug_assertions) { lowered().unwrap_or(Edition::NEWEST) } else { Edition::NEWEST }
@@ -139,7 +138,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         Ok(response) => response,
         Err(refusal) => {
             if refusal.reason == Reason::RolledBack && ctx.bundle().edition() == Edition::One {
-                // The peer may run an older release, which shows no signatures and can only refuse.
+                // The peer may run an older software version, which shows no signatures and can only refuse.
                 ctx.fences.with_peer(peer, |state| state.refuses = true);
                 update_fenced_state(ctx, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
@@ -177,7 +176,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
     })
 }
 
-/// Stops this node if its peers have shown signatures that it lacks, until their operators have accepted it.
+/// Fences this node while peers hold its signatures over state that it has lost, and unfences it once their operators have accepted it.
 pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
     let must_stop = !ctx.fences.may_resume();
     if must_stop == ctx.recovering.swap(must_stop, Ordering::Relaxed) {
@@ -193,8 +192,7 @@ pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
     }
 }
 
-/// Answers a peer's heartbeat. A peer that is refused as rolled back gets its own signatures as proof, if its release
-/// supports that.
+/// Answers a peer's heartbeat. A peer that is refused as rolled back gets its own signatures as proof, if its software version supports that.
 ///
 /// # Errors
 /// As [`check_heartbeat`]; `HSM`.
@@ -338,7 +336,7 @@ async fn store_heartbeat(
     let unsaved = ctx.fences.with_peer(peer, |state| {
         let before = state.record.clone();
         state.record.record_heartbeat(cert, envelope, &earlier);
-        // An older release stored heads without their signatures: add the signature as soon as the head is shown again.
+        // Older software versions stored a peer's log size and root hash without the signed checkpoint. Add the checkpoint when the peer next sends one.
         if grown || is_proven && state.record.signed.checkpoint.is_empty() {
             state.record.signed.checkpoint.clone_from(&heartbeat.checkpoint);
         }

@@ -1,5 +1,7 @@
 //! Creates keys. A threshold key exists only if all signers of the roster admit the request, generate the key and
 //! certify it. `hsm` creates HSM keys. `join` takes part in a key generation that another node leads.
+//!
+//! A key is pending on a node that has stored its share but does not have the quorum certificate yet.
 
 pub mod encode;
 pub mod hsm;
@@ -150,7 +152,7 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
     .await;
     let has_joined = |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
     if !responses.iter().all(has_joined) {
-        // Dismiss the peers that joined. They would otherwise hold the request until it times out, and reject a retry.
+        // Tell the peers that joined to end the session. They would otherwise hold the request until it times out, and reject a retry.
         let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
         let dismiss = |(peer, _)| deliver(&ctx.sign, &name, peer, key, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;

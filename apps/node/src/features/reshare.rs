@@ -1,5 +1,9 @@
 //! Leads a refresh, repair or reshare for a client. `tally_signer::shares` makes the decisions. `member` implements
 //! each participant's side.
+//!
+//! A change has two steps. First, the dealers (current holders that contribute their shares) run a session, after which
+//! each new holder stores a prepared share. Then the nodes vote, and a quorum certificate switches the key to the new
+//! epoch.
 
 pub mod member;
 

@@ -40,7 +40,7 @@ pub struct RetirementContext {
     freeze: Arc<FreezeContext>,
     bundles: Arc<BundleContext>,
     vault_store: Arc<dyn Vault>,
-    /// Each peer's digest when its certificates were last fetched. It never equals this node's if one was skipped.
+    /// The digest of each peer's list of quorum certificates at the last fetch. If this node skipped one of them, the two nodes' digests never match, and this record prevents endless refetching.
     fetched: RwLock<BTreeMap<NodeName, Digest>>,
     /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
     write_lock: tokio::sync::Mutex<()>,
@@ -75,7 +75,7 @@ impl RetirementContext {
         digest != self.retirements.digest() && self.fetched.read().get(peer) != Some(&digest)
     }
 
-    /// Notes that this node has seen all certificates behind a peer's digest.
+    /// Notes that this node has fetched the peer's list of certificates that has this digest.
     fn mark_fetched(&self, peer: &NodeName, digest: Digest) {
         self.fetched.write().insert(peer.clone(), digest);
     }
@@ -112,7 +112,7 @@ async fn is_certified(ctx: &Arc<RetirementContext>, opened: &VerifiedIntent, kin
     if ctx.retirements.state(&intent.key) < Some(kind.certified()) || check_still_valid(ctx, opened).is_err() {
         return false;
     }
-    let _turn = Certify::prepare(ctx, intent).await;
+    let _action_lock = Certify::prepare(ctx, intent).await;
     let operation = ctx.with_key(&intent.key, |key| RetirementRequest::read(intent, key));
     let decided = operation.and_then(|operation| ApprovalQuery::of(opened, &operation).decide(&ctx.bundle(), now()));
     decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
@@ -211,7 +211,7 @@ pub async fn on_proposal(
     let (mut request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_in(Some(approval)));
     request.opened = request.opened.with_approvals(approvals.collect::<Result<_, _>>()?);
-    let _turn = Certify::prepare(ctx, request.opened.intent()).await;
+    let _action_lock = Certify::prepare(ctx, request.opened.intent()).await;
     let vote = cast(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
     Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_out(&vote)) })
 }
@@ -267,7 +267,7 @@ async fn finish(ctx: &RetirementContext, key: &KeyName) -> v1::AnnounceKeyEndRes
     v1::AnnounceKeyEndResponse { state: ctx.retirements.state(key).map_or("", RetirementState::as_str).into(), reason }
 }
 
-/// Fails for a peer that runs the first release. It lacks these calls and would otherwise appear unreachable.
+/// Fails for a peer that runs version 0.1. It lacks these calls and would otherwise appear unreachable.
 fn check_updated(ctx: &RetirementContext, peer: &NodeName) -> Result<(), Refusal> {
     let is_older = ctx.peers.status(peer).edition == Some(Edition::One.number());
     if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }

@@ -118,7 +118,7 @@ pub fn page(ctx: &SharesContext, after: &str) -> v1::FetchSharesResponse {
     v1::FetchSharesResponse { list: list_version, shares: shares.collect(), recovery_key }
 }
 
-/// Fetches a peer's list of shares if its heartbeat announces a new version. Older releases have no list.
+/// Fetches a peer's list of shares if its heartbeat announces a new version. Older software versions have no list.
 pub async fn fetch_if_changed(ctx: &Arc<SharesContext>, peer: &NodeName, list_version: u64) {
     if !ctx.health.needs_fetch(peer, list_version) {
         return;
@@ -132,7 +132,7 @@ pub async fn fetch_if_changed(ctx: &Arc<SharesContext>, peer: &NodeName, list_ve
 }
 
 async fn fetch(ctx: &Arc<SharesContext>, peer: &NodeName) -> Result<Option<PeerShares>, Refusal> {
-    // The peer's list must have its shares of these keys. Of keys that become active later nothing is known yet.
+    // A share counts as missing only if its key was already active before the fetch, so take that list first.
     let mut active = ctx.keys.all();
     active.retain(|entry| entry.state == KeyState::Active && entry.record.participants.contains(peer));
     let (mut after, mut list_version, mut listed) = (String::new(), None, HashMap::new());

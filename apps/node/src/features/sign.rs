@@ -1,5 +1,5 @@
 //! Signs for a client. `tally_signer::lead` and `tally_signer::member` make the choices; `host` carries out their
-//! effects, `drive` runs a session, `join` answers another node that leads, and `presign` works ahead of requests.
+//! effects, `drive` runs a session, `join` answers another node that leads, and `presign` computes presignatures.
 
 pub mod approved;
 mod checks;

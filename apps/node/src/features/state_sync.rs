@@ -154,7 +154,7 @@ async fn sync_from(host: &SyncingNode<'_>, teller: &NodeName) {
 /// # Errors
 /// As [`SyncProgress::read`].
 pub fn status(ctx: &StateSyncContext) -> Result<Option<v1::Learning>, Refusal> {
-    // Use the flag that rejects calls. The store shows state sync as finished slightly earlier.
+    // Use the same in-memory flag that makes this node reject calls. The store shows state sync as finished slightly earlier.
     if !ctx.state_sync.in_progress() {
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use tower::{Layer, Service};
 
-/// Wraps a service.
+/// A layer that records the count and duration of each gRPC call.
 #[derive(Clone)]
 pub struct CallMetricsLayer(pub Arc<Metrics>);
 
@@ -63,7 +63,7 @@ where
 /// The label of methods that this node does not have.
 pub const UNKNOWN: &str = "unknown";
 
-/// The call's outcome as a label: `ok`, a reason of the closed list, or a word for an error of the gRPC library. Only
+/// The call's outcome as a label: `ok`, the code of a `Reason`, or a word for an error of the gRPC library. Only
 /// answers without a body have their status in the headers; a stream that fails later counts as `ok`.
 fn outcome(headers: &http::HeaderMap) -> &'static str {
     let Some(status) = Status::from_header_map(headers) else { return "ok" };

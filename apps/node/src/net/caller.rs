@@ -202,7 +202,7 @@ pub fn spki_sha256(certificate: &[u8]) -> Option<String> {
     Some(hex::encode(Sha256::digest(cert.public_key().raw)))
 }
 
-/// The caller as a client of the roster.
+/// Returns the roster entry of the client that sent the request.
 ///
 /// # Errors
 /// `UNKNOWN_CLIENT`.

@@ -91,7 +91,7 @@ mod tests {
     async fn writes_are_coalesced_and_all_are_flushed() {
         let mut stream = CoalescingStream::new(Writes::default());
         write_each(&mut stream, "abcdefg").await;
-        assert_eq!(stream.inner.get_ref().0, [b"abc", b"def"], "a writer that never pauses holds nothing back");
+        assert_eq!(stream.inner.get_ref().0, [b"abc", b"def"], "continuous writes are still flushed");
         stream.write_u8(b'h').await.unwrap();
         stream.flush().await.unwrap();
         write_each(&mut stream, "ij").await;

@@ -184,7 +184,7 @@ pub fn accept(
                     match result {
                         // Sending fails only if the server has gone.
                         Ok(stream) => drop(out.send(Ok(stream)).await),
-                        Err(error) => tracing::debug!(%error, "handshake refused"),
+                        Err(error) => tracing::debug!(%error, "TLS handshake refused"),
                     }
                 };
                 tokio::spawn(work).abort_handle()

@@ -1,5 +1,7 @@
 //! Tracks each call's deadline and slot. No new work starts after the caller's deadline, here or at a peer. The slot is
 //! freed when all work for the call has ended, not when the caller disconnects.
+//!
+//! A slot is the call's share of the node's concurrency limits, granted by `load`.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -74,7 +76,7 @@ pub fn from_headers(headers: &http::HeaderMap) -> Duration {
     timeout.unwrap_or(CALL_MAX).min(CALL_MAX)
 }
 
-/// Parses such a time-out.
+/// Parses the value of a `grpc-timeout` header.
 pub(crate) fn parse(text: &str) -> Option<Duration> {
     let digits = text.get(..text.len().checked_sub(1)?)?;
     if digits.len() > DIGITS_MAX || !digits.bytes().all(|b| b.is_ascii_digit()) {

@@ -113,7 +113,7 @@ const RENEWAL_MARGIN_MS: u64 = 60_000;
 pub struct ExpiringStream<S> {
     inner: S,
     peer: Caller,
-    /// The expiry of the certificate that this node presented on this connection. `own` holds the current certificates.
+    /// The expiry of the certificate that this node presented on this connection. `tls` holds the current certificates.
     own_expiry: UnixMillis,
     tls: Tls,
 }

@@ -1,5 +1,7 @@
 //! Identifies the caller of a call that a follower forwards to the owner replica. The follower did the TLS handshake,
 //! so it vouches for the caller.
+//!
+//! The identity is encrypted with the journal key, a symmetric key that only this node's replicas have.
 
 use crate::net::caller::{Caller, CertificateName};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -17,7 +19,7 @@ pub fn header(key: &JournalKey, caller: &Caller) -> Option<HeaderValue> {
     BASE64_STANDARD.encode(key.seal(CONTEXT, caller.to_line().into_bytes()).ok()?).try_into().ok()
 }
 
-/// Replaces the sender's identity with the caller that it vouches for, if the sender is a replica of `own`. Any other
+/// Replaces the sender's identity with the caller that it vouches for, if the sender is a replica of this node. Any other
 /// sender of the header becomes an unknown caller.
 pub fn replace_caller<B>(mut call: Request<B>, own: &NodeName, key: Option<&JournalKey>) -> Request<B> {
     let Some(sealed) = call.headers_mut().remove(HEADER) else { return call };

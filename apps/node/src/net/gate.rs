@@ -11,7 +11,7 @@ use tower::{Layer, Service};
 const HEARTBEAT_METHOD: &str = "/tally.v1.PeerService/Greet";
 const FETCH_PREFIX: &str = "/tally.v1.PeerService/Fetch";
 
-/// Wraps a service, whose calls wait until the value is true.
+/// A layer that delays calls until the watched flag, which signals the end of startup, is true.
 #[derive(Debug, Clone)]
 pub struct StartupGateLayer(pub watch::Receiver<bool>);
 

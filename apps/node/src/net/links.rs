@@ -70,7 +70,7 @@ pub struct PeerStatus {
     pub bundle_digest: Vec<u8>,
     /// Its clock minus ours.
     pub clock_offset_ms: i64,
-    /// Whether the peer is fenced: it has shown a shorter audit log than before, and is excluded from all work.
+    /// Whether the peer is fenced: it has lost state that it had signed, and is excluded from all work.
     pub fenced: bool,
     /// Whether the peer says that it is a new machine, which does not vote yet.
     pub syncing: bool,

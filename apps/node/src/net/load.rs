@@ -39,7 +39,7 @@ const CALLS_PER_CLIENT_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 /// Maximum concurrent calls per peer. It allows a proposal or vote, a round and the result for every possible session.
 const CALLS_PER_PEER_MAX: usize = 4 * SESSIONS_MAX;
 
-/// One signature.
+/// The gRPC path of the unary signing call.
 const SIGN: &str = "/tally.v1.SigningService/Sign";
 
 /// The calls that need protocol rounds, the HSM or both. All others are answered from memory or the store.

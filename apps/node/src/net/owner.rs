@@ -68,7 +68,7 @@ impl OwnerLink {
         Ok(Self { key, calls, next: AtomicUsize::new(0), batches })
     }
 
-    /// Asks the owner to commit a write batch prepared at `revision`. Returns whether it is known to be durable.
+    /// Asks the owner to commit a write batch prepared at `revision`, the store's change counter for keys, freezes and bundles. Returns whether it is known to be durable.
     pub async fn commit(&self, batch: &WriteBatch, revision: u64) -> bool {
         let Some(batch) = PreparedBatch::of(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX)
         else {
@@ -96,7 +96,7 @@ async fn send_loop(channel: Channel, key: Arc<JournalKey>, mut waiting: mpsc::Re
         for (ack, _) in
             acks.into_iter().zip(committed.ok().flatten().unwrap_or_default()).filter(|(_, committed)| *committed == 1)
         {
-            let _gone = ack.send(());
+            let _send_result = ack.send(());
         }
     }
 }

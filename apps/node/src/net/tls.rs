@@ -44,7 +44,7 @@ impl Tls {
     /// Reads the certificates.
     ///
     /// # Errors
-    /// When a file cannot be read or does not fit the others.
+    /// When a file cannot be read or the private key does not match the certificate.
     pub fn load(paths: &config::Tls) -> anyhow::Result<Self> {
         Ok(Self { paths: paths.clone(), current: Arc::new(RwLock::new(Arc::new(TlsState::read(paths)?))) })
     }
@@ -73,7 +73,7 @@ impl Tls {
                  renewed for the old key, or have a bundle add the new key first (`tally policy nodes`)"
             );
         }
-        let (own, intermediates) = loaded.chain.split_first().context("no certificate")?;
+        let (own, intermediates) = loaded.chain.split_first().context("the node has no TLS certificate")?;
         let checked = loaded.client_verifier.verify_client_cert(own, intermediates, UnixTime::now());
         checked.map(drop).map_err(|error| {
             anyhow!("{path_name} is not valid now under {}: {} ({error})", self.paths.ca.display(), advice(&error))
@@ -142,7 +142,7 @@ impl Tls {
             Some(node) if node.name == *peer => {
                 Ok(ExpiringStream::new(stream, remote, loaded.expiry.own, self.clone()))
             }
-            _ => Err(std::io::Error::other("the node at that address does not match the roster")),
+            _ => Err(std::io::Error::other("the node at that address does not match the roster: its TLS certificate has a different name or key, or has expired")),
         }
     }
 }
@@ -214,25 +214,25 @@ const KEY_MISMATCH: &str =
 
 /// Returns advice for the operator about a certificate that peers would reject.
 fn advice(error: &rustls::Error) -> &'static str {
-    use rustls::{CertificateError as Bad, Error};
+    use rustls::{CertificateError, Error};
     match error {
-        Error::InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
+        Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
             "it has expired, so have it renewed for the same key"
         }
-        Error::InvalidCertificate(Bad::NotValidYet | Bad::NotValidYetContext { .. }) => {
+        Error::InvalidCertificate(CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }) => {
             "it is not valid yet, so check this machine's clock"
         }
-        Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "another authority has signed it, so have it signed by that one, or add the other to the file"
         }
-        Error::InvalidCertificate(Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. }) => {
+        Error::InvalidCertificate(CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }) => {
             "a node is server and client, so have it issued for both (serverAuth, clientAuth)"
         }
         _ => "have it reissued",
     }
 }
 
-/// Whether only its owner, or the service that root has given it to, can read a file.
+/// Whether only its owner, or the service that receives it as a systemd credential or Kubernetes secret, can read a file.
 pub fn is_private(mode: u32, owner: u32) -> bool {
     mode & 0o077 == 0 || tally_domain::secret::is_managed_credential(mode, owner)
 }

@@ -9,7 +9,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-/// Wraps a service.
+/// A layer that adds a `Reason` to the gRPC library's own errors.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TypedErrorsLayer;
 

@@ -1,6 +1,8 @@
 //! Requests that are pending approval. Stores them, verifies approvers' signed approvals and rejections, and
-//! re-evaluates the policy with those. `sign/approved.rs` signs a request once it has enough approvals. Card numbers
+//! re-evaluates the policy with those. `features::sign::approved` signs a request once it has enough approvals. Card numbers
 //! are revealed, and keys retired or destroyed, only when the client repeats its request.
+//!
+//! The `owner` of a pending request is the node to which the client sent it. It is unrelated to the owner replica.
 
 pub mod cancel;
 mod gossip;
@@ -211,7 +213,7 @@ async fn start_pending(
 }
 
 /// Stores a request as pending, unless it already is under the active bundle. Returns whether it was newly stored. The
-/// caller must hold the guard of [`write_lock`](crate::node::approvals::Approvals::learning).
+/// caller must hold the guard of [`write_lock`](crate::pipeline::state::approvals::Approvals::write_lock).
 async fn store_pending(
     ctx: &Arc<Pipeline>,
     decoded: &DecodedRequest,
@@ -227,7 +229,7 @@ async fn store_pending(
         let tenants = tenants::in_roster(ctx.bundle().roster());
         if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
-                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota"
+                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota; retry after some of its requests have completed or expired"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }

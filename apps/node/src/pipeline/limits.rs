@@ -84,10 +84,10 @@ pub fn refuse_exhausted(
     buckets::exhausted_refusal(ctx, holder, charges, full, now())
 }
 
-/// As [`buckets::in_the_way`], for any claimant.
+/// Returns the existing reservations that conflict with those that a claimant proposes.
 ///
 /// # Errors
-/// As [`buckets::in_the_way`].
+/// As [`buckets::find_conflicts`].
 pub fn conflicts_of(
     ctx: &Pipeline,
     holder: &Claimant,

@@ -32,10 +32,10 @@ impl From<NoMajority> for Refusal {
 ///
 /// # Errors
 /// [`NoMajority`].
-pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refusal>>>(
+pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>>>(
     ctx: &Pipeline,
     own: SignedMessage,
-    request_vote: impl Fn(NodeName) -> Asking,
+    request_vote: impl Fn(NodeName) -> Fut,
     signer: impl Fn(&SignedMessage, &Roster) -> Option<NodeName>,
 ) -> Result<Vec<SignedMessage>, NoMajority> {
     let (bundle, peers) = (ctx.bundle(), ctx.peers.by_reachability());

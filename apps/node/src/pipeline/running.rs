@@ -23,7 +23,7 @@ pub struct RunningRequest {
     pub guard: Arc<Guard>,
 }
 
-/// A permit that goes into the log with the outcome.
+/// The policy's decision to allow the request, when it is logged together with the outcome instead of before the work.
 pub(super) struct UnloggedPermit {
     pub rule: String,
     pub summary: String,

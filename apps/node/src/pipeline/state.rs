@@ -55,7 +55,7 @@ impl Pipeline {
         &self.approvals
     }
 
-    /// Detached content on its way into the audit log.
+    /// Detached content that has not been written to the audit log yet.
     pub fn contents(&self) -> &Contents {
         &self.contents
     }

@@ -58,7 +58,7 @@ impl Request {
     /// Verifies an intent that a leader has forwarded, and takes the request's in-flight lock.
     ///
     /// # Errors
-    /// As [`request::verify`]; `CONTENTION` when another task has the request: two leaders must not wait for each
+    /// As [`request::verify_forwarded`]; `CONTENTION` when another task has the request: two leaders must not wait for each
     /// other.
     pub async fn from_leader(
         ctx: &Arc<Pipeline>,

@@ -61,7 +61,7 @@ mod tests {
         }
         // The 8 waits of 2, 4, .. 256 s total 510 s. The rest of the hour passes in waits of five minutes.
         assert_eq!((tries, reported), (19, 1));
-        assert!(backoff.record_failure("another reason", now), "another reason is news");
+        assert!(backoff.record_failure("another reason", now), "a different reason is reported again");
         assert!(backoff.record_success() && !backoff.record_success());
         assert!(backoff.is_due(now) && backoff.record_failure("away", now) && backoff.is_due(now + BACKOFF.initial));
     }

@@ -1,6 +1,8 @@
 //! Consents that this node's operator has given manually. Each is a file in the data directory. It can therefore be
 //! given while the node runs, survives restarts, and needs the same permissions as changing the store. No network call
 //! can write one.
+//!
+//! A consent's subject is a string that names what it applies to, such as `node node-3` or `repair hot node-2`.
 
 use crate::clock::now;
 use crate::config::Config;
@@ -55,7 +57,7 @@ pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> 
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The text of the consent on a subject, if there is one that still holds.
+/// The text of the consent on a subject, if there is one that has not expired.
 pub fn read(config: &Config, subject: &str) -> Option<String> {
     let content = std::fs::read_to_string(path(config, subject)).ok()?;
     let (until, text) = content.split_once('\n')?;

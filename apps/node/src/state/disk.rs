@@ -17,7 +17,7 @@ use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 /// The reason a write batch was not committed.
 #[derive(Debug)]
 pub enum CommitError {
-    /// The batch contains a vote, a reservation or a release, but this node was restored from an older copy and may
+    /// The batch contains a vote, a limit reservation or the release of a partial signature, but this node was restored from an older copy and may
     /// have lost earlier ones.
     Recovering,
     /// This replica is a follower, and the owner did not confirm the batch.

@@ -1,6 +1,8 @@
 //! Detects nodes that were restored from an older copy. For each peer, tracks what the peer has signed about its own
 //! log and incarnations, and whether it has seen state of this node that this node has lost. The in-memory state is
 //! current as of the last message, and the stored state as of this node's last write batch.
+//!
+//! An acceptance records that a peer's operator has run `tallyd --accept-restore` for this node.
 
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
@@ -25,7 +27,7 @@ pub struct PeerFenceState {
     /// Digest of this node's own signatures that the peer last sent back, while this node lacks some of what they
     /// cover.
     pub lost_state: Option<Digest>,
-    /// The peer fences this node, and its release is too old to prove why with signatures.
+    /// Whether the peer has fenced this node without sending signatures as proof, as version 0.1 does.
     pub refuses: bool,
     unsaved: bool,
 }
@@ -101,7 +103,7 @@ impl Fences {
         let unsaved: Vec<_> = peers.iter_mut().filter_map(take_unsaved).collect();
         let names = unsaved.iter().map(|(peer, _)| peer.clone()).collect();
         let queued = queue(
-            unsaved.into_iter().map(|(node, take_unsaved)| Write::PeerState { node, state: take_unsaved }).collect(),
+            unsaved.into_iter().map(|(node, encoded)| Write::PeerState { node, state: encoded }).collect(),
         );
         (queued, names)
     }
@@ -128,7 +130,7 @@ impl Fences {
         }
     }
 
-    /// Whether this node may take part in anything.
+    /// Whether this node may vote and sign: either no peer has shown that it lost state, or enough operators have accepted it since.
     pub fn may_resume(&self) -> bool {
         let mut peers = self.peers();
         let allowed = peers.values().all(|state| !state.refuses)

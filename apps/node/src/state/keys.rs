@@ -27,7 +27,7 @@ type DecryptedShare = (Epoch, Arc<KeyShare>);
 #[derive(Default)]
 pub struct Keys {
     entries: RwLock<HashMap<KeyName, KeyEntry>>,
-    /// `None` for a share that must not be kept any more.
+    /// The decrypted shares. `None` marks a retired key, whose share must not be cached again.
     shares: RwLock<HashMap<KeyName, Option<DecryptedShare>>>,
 }
 
@@ -183,7 +183,7 @@ pub enum ShareError {
     Damaged,
     /// This node knows the key and holds no share of it.
     Missing,
-    /// The share comes from a backup, and cannot sign.
+    /// The share was restored from a backup, and cannot sign until the key is refreshed.
     FromBackup,
 }
 

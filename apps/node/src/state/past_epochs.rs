@@ -14,7 +14,7 @@ pub struct PastEpochs {
 }
 
 impl PastEpochs {
-    /// Returns a key's past epochs that were followed by different signer sets. Every signature needs this, so it is
+    /// Returns a key's past epochs that ended with a change of holders or threshold. Every signature needs this, so it is
     /// cached.
     ///
     /// # Errors
@@ -42,7 +42,7 @@ impl PastEpochs {
         let reshared = self.reshared(key, store)?;
         let Some(any) = reshared.first() else { return Ok(Vec::new()) };
         let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.reserved_id.at);
-        // An ID that a peer reported is older than its local row.
+        // If the request ID was copied from a peer, it was first used before this node's row was written, at an unknown time.
         let first_seen =
             if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
         Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())

@@ -22,7 +22,7 @@ pub enum Replication {
     Follower {
         /// The link that carries its write batches.
         owner: Arc<OwnerLink>,
-        /// The store revision at which its in-memory state was loaded. The owner accepts only write batches of the
+        /// The store's change counter (revision) at which its in-memory state was loaded. The owner accepts only write batches of the
         /// current revision.
         revision: u64,
     },
@@ -51,7 +51,7 @@ impl Replication {
         if let Self::Owner { ownership, .. } = self { Some(ownership) } else { None }
     }
 
-    /// Returns the journal key, if this replica is the owner.
+    /// Returns the key that encrypts the replicas' journal in PostgreSQL, if this replica is the owner.
     pub fn key(&self) -> Option<&JournalKey> {
         self.ownership().map(|ownership| &*ownership.replica().key)
     }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Most series of one metric; further ones are counted together. Labels come from closed lists, the roster and the
+/// Most series of one metric; further ones are counted together. Label values come from fixed sets, the roster and the
 /// bundle, so that only many changes of bundles can reach this.
 const SERIES_MAX: usize = 2_000;
 

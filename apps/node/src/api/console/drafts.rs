@@ -1,5 +1,7 @@
 //! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
 //! writes, so admins can mix the console and the CLI.
+//!
+//! A replay evaluates past requests from the audit log under a draft, to show which decisions would change.
 
 use super::response::{ApiError, ApiResult, Bytes, run_blocking, to_base64};
 use super::rules::{FileTexts, texts};
@@ -46,9 +48,9 @@ static REPLAYING: Mutex<()> = Mutex::const_new(());
 pub enum Source {
     /// Files from the browser, with an optional edit from a form.
     Files(FileTexts, Option<Edit>),
-    /// From this node's folder, by its digest.
+    /// A signed draft stored at this node, identified by its digest.
     Kept(String),
-    /// A file.
+    /// The contents of an uploaded bundle file.
     File(Bytes),
 }
 
@@ -154,7 +156,7 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
     let changes = all.iter().map(
         |c| json!({ "looser": c.direction == Direction::Permissive, "file": c.file, "item": c.item, "words": c.description }),
     );
-    // A test case sets its own time. So it runs on the bare files, which never expire, as in `tally policy test`.
+    // A test case sets its own time. So it runs on the unsigned policy files, which have no validity period, as in `tally policy test`.
     let before =
         SignedBundle::from_bytes(&bundle::bytes(&node.bundles, &active.digest())?).map_err(|_| Reason::Tampered)?;
     let before = before.files().map_err(ApiError::range)?;
@@ -191,7 +193,7 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
     user.check_access(Screen::Rules)?;
     let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
     run_blocking(move || {
-        let (_only, draft, mut visible) = (guard, bundle::simulate::load_draft(&node.bundles, &file.0)?, Vec::new());
+        let (_replay_guard, draft, mut visible) = (guard, bundle::simulate::load_draft(&node.bundles, &file.0)?, Vec::new());
         let counts = replay_with(&node.log, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
             let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
             let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();
@@ -209,7 +211,7 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
 /// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed.
 pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch }: SignParams) -> ApiResult {
     node.check_not_fenced()?;
-    let (_one, task_node) = (SIGNING.lock().await, node.clone());
+    let (_signing_guard, task_node) = (SIGNING.lock().await, node.clone());
     let (signed, mut response, is_enough) = run_blocking(move || {
         let (active, mut signed) = (&user.bundle, read(&file.0)?);
         let others = stored_drafts(&task_node, active);

@@ -49,7 +49,7 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
 /// This console's identity as browsers see it.
 #[derive(Clone)]
 pub struct Site {
-    /// Its origin.
+    /// The console's web origin: scheme, host and port.
     pub origin: String,
     /// The WebAuthn relying party ID: the domain that passkeys are bound to.
     pub rp_id: String,
@@ -60,8 +60,7 @@ impl Site {
         self.origin.starts_with("https:")
     }
 
-    /// The session cookie up to its value. Browsers share cookies between the ports of a host, and not all accept
-    /// `Secure` from localhost.
+    /// The `name=` part of the session cookie. It includes the node's name, because browsers share cookies between the ports of a host. Only HTTPS gets the `__Host-` prefix, because not all browsers accept `Secure` from localhost.
     fn cookie_prefix(&self, node: &Node) -> String {
         format!("{}tally-{}=", if self.is_secure() { "__Host-" } else { "" }, node.name())
     }

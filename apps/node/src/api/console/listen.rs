@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-/// A browser opens six connections.
+/// Allows about forty browsers, because each opens up to six connections.
 const LIMITS: ListenerLimits =
     ListenerLimits { connections_max: 256, when_full: WhenFull::CloseOldest, error_pause: Duration::from_millis(100) };
 
@@ -32,7 +32,7 @@ const BUFFER_MAX_BYTES: usize = 32 * 1024;
 /// How often the certificate is read again: certificates for browsers are renewed by other programs, every few weeks.
 const CERT_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Checks the files of the configuration.
+/// Checks that the console's TLS certificate and private key can be loaded.
 ///
 /// # Errors
 /// An error message for the operator.
@@ -75,7 +75,7 @@ fn tls(config: &config::Console) -> anyhow::Result<Option<TlsAcceptor>> {
         .with_context(|| format!("[console]: cannot read the private key {}", key.display()))?;
     let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let server = server.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, secret);
-    Ok(Some(Arc::new(server.context("[console]: `key` is not the key of `cert`")?).into()))
+    Ok(Some(Arc::new(server.context("[console]: `key` is not the key of `cert`; use the private key that belongs to that TLS certificate")?).into()))
 }
 
 async fn connection(router: Router, stream: TcpStream, tls: Option<TlsAcceptor>) {

@@ -21,7 +21,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// How far ahead expiry and due dates are shown.
 const MONTH_MS: u64 = 31 * DAY_MS;
 
-/// A drill is due a year after the last one that passed.
+/// A recovery drill, which tests that the backups can be decrypted, is due a year after the last one that passed.
 const DRILL_MS: u64 = 365 * DAY_MS;
 
 pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {

@@ -1,4 +1,7 @@
 //! Shows requests that are pending approval, and accepts the user's signed decisions.
+//!
+//! `advice` holds the warnings that the search index derives for a request. They inform the approver and do not affect
+//! the policy decision.
 
 use super::drafts;
 use super::response::{ApiError, ApiResult};
@@ -22,7 +25,7 @@ use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant}
 use tally_ports::store::PendingApprovalRow;
 use tally_proto::v1;
 
-/// Maximum approval text that the list shows in full, which bulk approval requires. It fits about twenty payments.
+/// Maximum size of an approval text that the list shows in full. Only requests shown in full can be approved in bulk. The size fits about twenty payments.
 const LISTED_MAX_BYTES: usize = 4 * 1024;
 
 /// Maximum payments shown with a request's history. The CSV export has all of them.

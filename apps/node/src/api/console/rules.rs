@@ -16,7 +16,7 @@ const PAYEES_SHOWN: usize = 500;
 /// Bundle files as the browser handles them: text by path.
 pub type FileTexts = BTreeMap<String, String>;
 
-/// The files of a bundle.
+/// The files of a bundle as text. Fails if one is not UTF-8.
 pub fn texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
     let text = |(path, content): (String, Vec<u8>)| match String::from_utf8(content) {
         Ok(text) => Ok((path, text)),

@@ -1,4 +1,7 @@
 //! Search, CSV export and reports, limited to what the console user may see.
+//!
+//! In each response, `behind` is the number of audit log entries that have not been indexed yet. An export returns no
+//! rows until it is zero.
 
 use super::response::ApiResult;
 use super::sessions::ConsoleUser;

@@ -27,7 +27,7 @@ const LOGIN_TYPE: &str = "application/vnd.tally.login.v1+text";
 pub const SESSION_MS: u64 = 8 * 60 * 60 * 1_000;
 const IDLE_MS: u64 = 30 * 60 * 1_000;
 
-/// How long a challenge may be answered: time to fetch a key from a drawer.
+/// How long a challenge may be answered: long enough for the user to fetch a hardware security key.
 const CHALLENGE_MS: u64 = 5 * 60 * 1_000;
 
 /// Maximum sessions per user. A further login ends the oldest.
@@ -70,7 +70,7 @@ pub struct ConsoleUser {
     passkey: Digest,
 }
 
-/// A log-in.
+/// A login attempt: a challenge from this node, and the passkey's assertion over it (`touch`).
 #[derive(Deserialize)]
 pub struct Login {
     challenge: String,
@@ -174,8 +174,7 @@ impl Sessions {
     }
 }
 
-/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
-/// keys.
+/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial keys, which are passkeys that a development node simulates.
 pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Value {
     let (node, bundle) = (&console.node, console.node.bundle());
     let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);

@@ -1,5 +1,8 @@
 //! Converts a browser's WebAuthn assertions into the form that nodes verify. Also handles new passkeys, and simulated
 //! passkeys for trials.
+//!
+//! A trial passkey is a key file with which a development node signs in place of an authenticator. In request bodies,
+//! `touch` holds the assertions that the user produced with the passkey.
 
 use super::http::Site;
 use super::response::{ApiError, ApiResult, Bytes, to_base64};
@@ -38,14 +41,14 @@ impl PasskeyResponse {
         all.find(|enrolled| enrolled.passkey.id == self.credential.0).ok_or(ApiError::UnknownPasskey)
     }
 
-    /// Looks up the enrolled passkey, which must belong to the visitor.
+    /// Looks up the enrolled passkey, which must belong to the logged-in user.
     pub fn own_passkey<'a>(&self, user: &'a ConsoleUser) -> Result<&'a EnrolledPasskey, ApiError> {
         Some(self.passkey(&user.bundle)?)
             .filter(|enrolled| enrolled.user == user.user_name)
             .ok_or(ApiError::UnknownPasskey)
     }
 
-    /// Its assertions, unchecked.
+    /// Returns the assertions without verifying them.
     pub fn assertions(&self, enrolled: &EnrolledPasskey) -> Vec<Assertion> {
         let one = |[authenticator, client, signature]: &[Bytes; 3]| Assertion {
             authenticator_data: authenticator.0.clone(),
@@ -98,7 +101,7 @@ pub struct NewPasskey {
 pub fn enrol(site: &Site, new: NewPasskey) -> ApiResult {
     let person = ApproverName::parse(new.person.trim()).map_err(ApiError::range)?;
     let key = CredentialKey::from_spki(&new.key.0)
-        .ok_or_else(|| ApiError::range("the device's key is none of ES256, EdDSA and RS256"))?;
+        .ok_or_else(|| ApiError::range("the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them"))?;
     let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles: Default::default(), consoles_needed: 1 });
     let passkey = Passkey { id: new.id.0, key, synced: new.synced, party };
     let enrolled = EnrolledPasskey { user: person, admin: new.admin, label: new.label.trim().into(), passkey };

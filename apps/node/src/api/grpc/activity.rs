@@ -1,4 +1,4 @@
-//! Client RPCs for search, export, reports, and reporting the outcome of a signature.
+//! Client RPCs for search, export, reports, and reporting what happened to a transaction after it was signed.
 
 use super::serve::{RunMode, serve, span};
 use super::service::service;

@@ -1,4 +1,4 @@
-//! Reading the log, for clients of the group `auditors`.
+//! RPCs that read the audit log, for clients of the group `auditors`.
 
 use super::service::service;
 use super::{client, events, refused};

@@ -1,4 +1,7 @@
 //! Reports bans and interrupted checks of peers, to callers that may see the affected keys.
+//!
+//! A check is this node's verification of a peer's message in threshold ECDSA. It counts as interrupted if the node
+//! stopped before it could record the outcome.
 
 use super::visibility::Visibility;
 use crate::features::sign;

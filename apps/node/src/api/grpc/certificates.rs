@@ -1,4 +1,4 @@
-//! Reports when certificates expire, for `GetStatus` and the metrics.
+//! Reports when TLS certificates expire, for `GetStatus` and the metrics.
 
 use super::visibility::Visibility;
 use crate::clock::now;

@@ -193,7 +193,7 @@ impl ClientApi {
                 key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&held))),
             }));
         }
-        let held = held(&self.0, &visibility, &request.get_ref().name)?;
+        let held = find_threshold_key(&self.0, &visibility, &request.get_ref().name)?;
         let row = self.0.store.key(&held.record.name).map_err(|e| status(&e.into()))?;
         let certificate = row
             .and_then(|r| r.certificate)
@@ -239,7 +239,7 @@ impl ClientApi {
                 evm_address: key::encode::evm_address(&record),
             }));
         }
-        let record = held(&self.0, &visibility, &params.name)?.record;
+        let record = find_threshold_key(&self.0, &visibility, &params.name)?.record;
         let range = |detail: String| status(&Refusal::new(Reason::ParameterRange).with("detail", detail));
         let path = DerivationPath::new(params.path).map_err(|e| range(e.to_string()))?;
         let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
@@ -369,8 +369,8 @@ fn add_network(node: &Node, key: &mut v1::Key) {
     key.network = node.bundle().network_of(&name).unwrap_or_default().into();
 }
 
-/// Finds a key for a caller; another tenant's key counts as unknown.
-fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::state::keys::KeyEntry, Status> {
+/// Finds a threshold key for a caller; another tenant's key counts as unknown.
+fn find_threshold_key(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::state::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
     let unknown = || {
         status(

@@ -1,5 +1,8 @@
 //! Reports the usage of each velocity limit, as recorded by this node. This is informational, because votes enforce the
 //! limits.
+//!
+//! A bucket's budget is a range of units from zero to the limit's maximum, and each reservation takes parts of that
+//! range. In the API, a bucket is a `LimitLine` and a reserved range is a `Taken`.
 
 use super::service::service;
 use super::visibility::{owner_of, visibility};
@@ -101,7 +104,7 @@ fn bucket_out(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, no
 fn reserved_ranges(state: &BucketLedger, window_ms: u64, now: UnixMillis) -> Vec<(Interval, UnixMillis)> {
     let free_at = |last: UnixMillis| last.plus(horizon_ms(window_ms));
     let live = state.voted().filter(|v| free_at(v.last) > now);
-    // A range that the same holder has reserved again stays unavailable until its last reservation expires.
+    // A range that the same claimant has reserved again stays unavailable until its last reservation expires.
     let last = |v: &VotedReservation, range: Interval| {
         let again = state.own(&v.claimant).filter(|own| own.intervals.iter().any(|i| i.overlaps(range)));
         again.map(|own| own.last).max().unwrap_or(v.last)

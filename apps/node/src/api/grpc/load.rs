@@ -1,4 +1,4 @@
-//! Reports a node's work for `GetStatus`.
+//! Reports key usage, load, stage timings, and the reload and HSM status for `GetStatus`.
 
 use super::visibility::Visibility;
 use crate::node::Node;
@@ -64,7 +64,7 @@ pub fn reload(last: ReloadOutcome, visibility: &Visibility) -> v1::Reload {
 const REDACTED_FAULT: &str =
     "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
 
-/// The status of the node's HSM. Every client may see its health and latency. Only auditors and a sole tenant see its
+/// The status of the node's HSM. Every client may see its health and latency. Only auditors, and the clients of a single-tenant cluster, see its
 /// identity, its location on the machine and its PIN state.
 pub fn hsm_status(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
     if visibility.sees_all() {

@@ -1,4 +1,8 @@
 //! Peer RPCs. The sender is identified by its TLS certificate.
+//!
+//! Some RPC names use older words: `Greet` is the heartbeat, `HandOver` is state sync, and a `KeyEnd` is a key's
+//! retirement or destruction. `Complete` and `HandResult` both deliver a request's result, but only `Complete` waits
+//! until it is stored.
 
 use super::serve::await_response;
 use super::service::service;

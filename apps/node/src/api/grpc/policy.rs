@@ -34,7 +34,7 @@ use tracing::Instrument as _;
 /// error.
 const MESSAGE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + 256 * 1024;
 
-/// How many changes a replay may be ahead of its reader.
+/// The number of changed decisions buffered for a slow reader of a replay, which evaluates past requests under a draft.
 const STREAMED_AHEAD: usize = 16;
 
 /// Maximum concurrent explanations. Others wait, because each may decode a large file from the log.
@@ -164,7 +164,7 @@ impl PolicyApi {
         let node = self.node.clone();
         let permit = self.explanations.clone().acquire_owned().await;
         let work = tokio::task::spawn_blocking(move || {
-            let _place = permit;
+            let _permit = permit;
             let explained = explain(&node.log, &row, is_pending, detail_level(&client))?;
             Ok(v1::ExplainResponse { outcome, ..explained })
         });
@@ -185,7 +185,7 @@ impl PolicyApi {
         tokio::task::spawn_blocking(move || {
             let replayed = bundle::simulate::load_draft(&node.bundles, &params.draft)
                 .and_then(|draft| replay(&node.log, &draft, UnixMillis(params.since_ms), &caller, &out));
-            // Release the permit before sending the final message, because the reader may then start another replay.
+            // Release the semaphore before sending the final message, because the reader may then start another replay.
             drop(permit);
             let last = match replayed {
                 Ok(counts) => Ok(v1::ReplayResponse { part: Some(Part::Counts(counts)) }),

@@ -50,7 +50,7 @@ impl ReplicaApi {
         let sealed = request.into_inner().sealed;
         let context = response_context(&sealed);
         let bytes = key.open(BATCHES_CONTEXT, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
-        // Compare lengths, because decoding silently drops unknown fields from another release.
+        // Compare lengths, because decoding silently drops unknown fields from another software version.
         let batch = BatchGroup::decode(&bytes[..]).ok().filter(|batch| batch.encoded_len() == bytes.len());
         let is_compatible = |batch: &BatchGroup| {
             batch.version == env!("CARGO_PKG_VERSION") && batch.time_ms.abs_diff(now().0) <= CLOCK_SKEW_MAX_MS
@@ -95,7 +95,7 @@ async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
     Some(())
 }
 
-/// The node's replicas, if it has a journal.
+/// The node's replicas, or `None` unless this process is the owner of a replicated node.
 pub fn replicas(node: &Node) -> Option<v1::Replicas> {
     let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
     let (status, owner) = (ownership.status(), ownership.replica().settings.address.clone());

@@ -14,15 +14,14 @@ use tokio::task::JoinHandle;
 use tonic::{Request, Response, Status};
 use tracing::{Instrument as _, Span};
 
-/// How hard a node tries to carry a call out.
+/// Whether a call continues after its deadline, and whether a fenced node accepts it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RunMode {
     /// Starts no new work after the caller's deadline.
     UntilDeadline,
     /// Runs to completion even without the caller, because other nodes must receive the outcome.
     ToCompletion,
-    /// Runs to completion, and accepts the call even on a fenced node. Its state may be stale, but stopping work does
-    /// not need current state.
+    /// Runs to completion, and accepts the call even on a fenced node. Freezes and vetoes use this mode. They only stop work, so they are safe even if the node's state is stale.
     EvenIfFenced,
 }
 
@@ -99,7 +98,7 @@ pub async fn await_response<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<R
     task.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
 }
 
-/// Decodes an answer that this node has encoded, now or for the store.
+/// Decodes a response that this node encoded, either during this call or when it stored the request's result.
 pub fn decode_response<T: prost::Message + Default>(bytes: &[u8]) -> Result<Response<T>, Status> {
     T::decode(bytes).map(Response::new).map_err(|_| refused(Reason::Tampered))
 }

@@ -1,6 +1,6 @@
 //! Connects a type's handlers to the trait that tonic generates for a gRPC service.
 
-/// Implements a service by the inherent `async fn`s of the same names.
+/// Implements a service trait by delegating each method to the type's inherent `async fn`s of the same names.
 ///
 /// `#[tonic::async_trait]` would do the same, but it gives every method lifetime bounds of its own. The compiler then
 /// cannot reuse its proof that `Node` and the shared futures are `Send`, and repeats it for each handler, which doubles

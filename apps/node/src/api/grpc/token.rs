@@ -54,7 +54,7 @@ pub fn service(node: Arc<Node>) -> TokenServiceServer<TokenApi> {
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl TokenApi {
-    /// Opens a stream of rows whose first message carries the intent. Returns the batch and the remaining stream.
+    /// Opens a stream of rows whose first message carries the intent. Returns the stream's state and its remaining messages.
     async fn open<M>(
         &self,
         request: Request<Streaming<M>>,

@@ -35,7 +35,7 @@ impl Visibility {
         Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), is_sole_tenant }
     }
 
-    /// Whether the caller may see what `owner` has; `None` is an owner that this node does not know.
+    /// Whether the caller may see data that belongs to the tenant `owner`. `None` means that this node does not know the tenant.
     pub fn owned_by(&self, owner: Option<&Tenant>) -> bool {
         self.auditor || owner.map_or(self.is_sole_tenant, |owner| Some(owner) == self.tenant.as_ref())
     }

@@ -31,7 +31,7 @@ pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<KeyWrapApi> {
 }
 
 impl KeyWrapApi {
-    /// Handles one of the four data calls. `attached` extracts the data that accompanies the intent.
+    /// Handles `GenerateDataKey`, `Wrap`, `Unwrap` or `Rewrap`. `attached` extracts the data that accompanies the intent.
     async fn call<M: SignedRequest>(
         &self,
         request: Request<M>,

@@ -1,4 +1,4 @@
-//! The accounts of an endpoint: keys of the configuration that exist, with their addresses.
+//! Resolves the accounts configured for the JSON-RPC endpoint to EVM addresses.
 
 use crate::config;
 use crate::node::Node;

@@ -17,7 +17,7 @@ pub const METHODS: [&str; 7] = [
     "personal_sign",
 ];
 
-/// A method's name for metrics. Names that callers make up all count as one.
+/// A method's name for metrics. All unknown methods share one label.
 pub fn label(method: &str) -> &'static str {
     METHODS.into_iter().find(|known| *known == method).unwrap_or(UNKNOWN)
 }
@@ -48,11 +48,11 @@ pub enum Call {
 /// An off-chain message to sign.
 #[derive(Debug, PartialEq)]
 pub enum OffChainMessage {
-    /// Typed data as JSON, and the chain of its domain; empty if that names none.
+    /// Typed data as JSON, and the chain of its EIP-712 domain. The chain is empty if the domain has no chain ID.
     Typed {
-        /// JSON.
+        /// The EIP-712 typed data.
         json: Vec<u8>,
-        /// CAIP-2.
+        /// The CAIP-2 chain ID.
         chain: String,
     },
     /// A message under the prefix of EIP-191.

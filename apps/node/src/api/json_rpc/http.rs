@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 /// Maximum body size: an intent's largest content, doubled for hex encoding, and doubled again for a batch.
 const BODY_MAX_BYTES: usize = 256 * 1024;
 
-/// Longest wait for a body, which comes in one piece.
+/// Timeout for reading a whole request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait for the rest of a body that is thrown away.
@@ -51,8 +51,7 @@ pub fn router(endpoint: Arc<Endpoint>, caller: Caller) -> Router {
 }
 
 async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionFormat, request: Request) -> Response {
-    // Browsers send JSON for the page of another site only after a preflight, which fails here. So no such page can use
-    // the client certificate of a browser.
+    // A cross-origin JSON request needs a CORS preflight, which fails here. Requiring JSON therefore stops other websites from using a browser's TLS client certificate.
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().map(str::trim) != Some("application/json") {
         return plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be of type application/json");
@@ -125,7 +124,7 @@ async fn handle_item(
     let begin = Instant::now();
     let (method, outcome_label, response) = match item {
         Item::Notification => return None,
-        Item::Not(invalid) => (label(""), Reason::Malformed.as_str(), invalid.response()),
+        Item::Invalid(invalid) => (label(""), Reason::Malformed.as_str(), invalid.response()),
         Item::Call(mut call) => {
             let outcome = execute(endpoint, context, form, &mut call).await;
             let reason = outcome.as_ref().err().map_or("ok", RpcError::reason);

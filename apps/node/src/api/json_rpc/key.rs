@@ -6,7 +6,7 @@ use std::path::Path;
 use tally_domain::dsse::SigningKey;
 use zeroize::Zeroizing;
 
-/// Largest file: a word, a colon, 64 digits and the end of the line.
+/// Largest file: the algorithm's name, a colon, 64 hex digits and a line ending.
 const FILE_MAX_BYTES: u64 = 128;
 
 /// Reads the key.

@@ -40,7 +40,7 @@ pub enum Item {
     /// return a result, and nobody would receive the signature.
     Notification,
     /// An invalid item, which is answered with an error.
-    Not(InvalidItem),
+    Invalid(InvalidItem),
 }
 
 /// An invalid item's id, if it has one, and the error.
@@ -75,7 +75,7 @@ impl Body {
 
 impl Item {
     fn invalid(id: Value, error: RpcError) -> Self {
-        Self::Not(InvalidItem { id, error: Box::new(error) })
+        Self::Invalid(InvalidItem { id, error: Box::new(error) })
     }
 
     fn read(call: Value) -> Self {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     fn id_and_code(item: Item) -> (Value, i64) {
-        let Item::Not(invalid) = item else { panic!("{item:?}") };
+        let Item::Invalid(invalid) = item else { panic!("{item:?}") };
         let response = invalid.response();
         assert_eq!((&response["jsonrpc"], response.get("result")), (&json!("2.0"), None));
         (response["id"].clone(), response["error"]["code"].as_i64().unwrap())
@@ -229,10 +229,10 @@ mod tests {
         let Item::Call(call) = one(body) else { panic!() };
         assert_eq!(call.params, [json!("20000000000000000000")], "amounts are exact");
         for marked in [format!("\u{feff}{body}"), format!("\u{feff}[{body}]")] {
-            assert!(!format!("{:?}", Body::read(marked.as_bytes())).contains("Not("), "{marked}");
+            assert!(!format!("{:?}", Body::read(marked.as_bytes())).contains("Invalid("), "{marked}");
         }
         let curly = "{\"jsonrpc\": \"2.0\", \"id\": 7, \"method\": \u{201c}eth_accounts\", \"params\": []}";
-        let Item::Not(invalid) = one(curly) else { panic!() };
+        let Item::Invalid(invalid) = one(curly) else { panic!() };
         let message = invalid.response()["error"]["message"].as_str().unwrap().to_owned();
         assert!(message.starts_with("The body is not JSON: line 1, column 39: \u{201c} is a curly quote"), "{message}");
     }
@@ -247,6 +247,6 @@ mod tests {
         let Body::Batch(items) = Body::read(br#"[{"jsonrpc":"2.0","id":1,"method":"m","params":[1]},2]"#) else {
             panic!()
         };
-        assert!(matches!(items.as_slice(), [Item::Call(_), Item::Not(_)]));
+        assert!(matches!(items.as_slice(), [Item::Call(_), Item::Invalid(_)]));
     }
 }

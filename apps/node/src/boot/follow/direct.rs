@@ -1,4 +1,4 @@
-//! Serves a follower's direct address. The follower terminates TLS and tries simple calls against its own copy of the
+//! Serves a follower's direct address (`direct_listen` under `[store]`). The follower terminates TLS and tries simple calls against its own copy of the
 //! store. It verifies the intent, evaluates the policy and calls the HSM, so the owner only commits the write batch.
 //!
 //! Any call that does not succeed this way is forwarded whole, and the owner answers as if the client had called it.
@@ -70,7 +70,7 @@ pub struct FollowerParts {
     pub tls: Tls,
 }
 
-/// The node as of one revision of the store, and one owner.
+/// A snapshot of the node's in-memory state. It is valid for one owner's term and one store revision, a counter that changes with the keys, freezes and bundle.
 struct View {
     version: (Term, u64),
     owner: Arc<OwnerLink>,
@@ -95,9 +95,9 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
             Ok::<_, Infallible>(response.unwrap_or_else(|refusal| status(&refusal).into_http()))
         }
     });
-    // Dropping `_lives` closes the listener immediately, so that the owner can bind the address. tonic would keep it
+    // Dropping the sender closes the listener immediately, so that the owner can bind the address. tonic would keep it
     // open until its last call ends.
-    let (_lives, ended) = tokio::sync::oneshot::channel::<()>();
+    let (_listener_guard, ended) = tokio::sync::oneshot::channel::<()>();
     let connections = stream::unfold((connections, ended), |(mut connections, mut ended)| async move {
         tokio::select! {
             _ = &mut ended => None,
@@ -124,7 +124,7 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
         }
         last_fault = fault;
         views.send_replace(refreshed.and_then(Result::ok));
-        let _in_time = tokio::time::timeout(REFRESH_INTERVAL, owner.changed()).await;
+        let _timeout_result = tokio::time::timeout(REFRESH_INTERVAL, owner.changed()).await;
     }
 }
 

@@ -1,4 +1,7 @@
 //! The thread on which a follower reads the journal.
+//!
+//! The journal is the sequence of changes that the owner appends to PostgreSQL. In each round, the follower applies new
+//! entries to its local copy of the store and checks whether it can take over.
 
 use super::Listeners;
 use anyhow::Context as _;
@@ -28,7 +31,7 @@ pub struct JournalPoller {
 }
 
 impl JournalPoller {
-    /// Starts the thread for the replica at `own`. The thread also exits when this replica becomes the owner or has a
+    /// Starts the thread for the replica with the given gRPC address. The thread also exits when this replica becomes the owner or has a
     /// local error.
     pub fn start(follower: Follower, own: String) -> anyhow::Result<(Self, TakeoverReceiver)> {
         let ((owner_sender, owner), (reads, waiting), (end, ended)) =

@@ -1,6 +1,9 @@
 //! Identifies obsolete share backups, and which of them may be destroyed. Any t shares of one epoch can always
-//! reconstruct the key, so a refresh protects it only once they are gone. They may be destroyed only when the key can
+//! reconstruct the key, so a refresh protects the key only once the backups of the old shares are gone. These may be destroyed only when the key can
 //! be restored without them.
+//!
+//! A drill is a test in which the custodians decrypt the backups. It leaves a receipt with its result in the backup
+//! directory.
 
 use super::peers::holders_without;
 use crate::features::backup::BackupContext;

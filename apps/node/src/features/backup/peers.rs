@@ -9,7 +9,7 @@ use tally_domain::{Digest, NodeName};
 use tally_proto::v1;
 use tally_recovery::Kind;
 
-/// How much of its share's backup this node has.
+/// Returns whether this node has backed up its share of the key, and the key's quorum certificate.
 fn own(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
     match (has_backup(ctx, Kind::Share, record), has_backup(ctx, Kind::Certificate, record)) {
         (false, _) => BackupCoverage::Nothing,
@@ -18,7 +18,7 @@ fn own(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
     }
 }
 
-/// `HeldShare.backup` of this node's share.
+/// Encodes this node's backup coverage for the `backup` field of the peer message `HeldShare`.
 pub fn status_name(ctx: &BackupContext, record: &KeyRecord) -> &'static str {
     match own(ctx, record) {
         BackupCoverage::Nothing => "",
@@ -33,7 +33,7 @@ pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
     PeerBackups { recovery_key: None, keys: keys.collect() }
 }
 
-/// Adds a page to a peer's report.
+/// Adds one page of a peer's paginated share list to its backup report.
 pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
     report.recovery_key = Digest::from_slice(&page.recovery_key);
     for share in &page.shares {
@@ -46,13 +46,13 @@ pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
     }
 }
 
-/// The holders of a key that are not known to have `wanted`.
+/// The holders of a key whose backup coverage is not known to be at least `wanted`.
 pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
     let (own, key) = (own(ctx, record), (record.name.to_string(), record.epoch.0));
     let known = ctx.backups.inventory();
     let has = |holder: &NodeName| match known.peers.get(holder) {
         _ if holder == ctx.name() => own,
-        // A key missing from the report is newer than it. Its share is backed up, because a node with a recovery key
+        // A key missing from the report was created after the report was fetched. Its share is backed up, because a node with a recovery key
         // writes the backup before it signs the record.
         Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share),
         _ => BackupCoverage::Nothing,

@@ -1,4 +1,7 @@
 //! Scans the backup directory, so that the node reports only backups that currently exist.
+//!
+//! A file's stamp is its length and modification time. The drill receipt is the file that records the result of the
+//! last test decryption of the backups.
 
 use super::BACKUP_DIR_TIMEOUT;
 use crate::features::backup::BackupContext;

@@ -10,11 +10,11 @@ use tally_medium::{BackupDir, FileStamp};
 use tally_recovery::drill::Receipt;
 use tally_recovery::{Backup, Kind, Label, RecoveryKey, share};
 
-/// Where a node with `[recovery]` backs up.
+/// The destination and encryption key for backups, from the `[recovery]` section of the configuration.
 pub struct BackupTarget {
     /// The backup directory.
     pub backup_dir: BackupDir,
-    /// Its recovery key.
+    /// The recovery key, to which backups are encrypted.
     pub key: RecoveryKey,
 }
 
@@ -31,7 +31,7 @@ pub struct StoredBackup {
     pub label: Label,
     /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
-    /// The record, if it is about a threshold key.
+    /// The key record, if the backup belongs to a threshold key.
     pub record: Option<Arc<KeyRecord>>,
 }
 
@@ -83,10 +83,10 @@ pub struct ObsoleteBackup {
     pub retain_reason: Option<String>,
 }
 
-/// How much of a share's backup a node has.
+/// Whether a node has backed up its share of a key, and the key's quorum certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupCoverage {
-    /// Nothing.
+    /// The share is not backed up.
     Nothing,
     /// Only the share, which is enough to recover the key offline.
     Share,
@@ -99,7 +99,7 @@ pub enum BackupCoverage {
 pub struct PeerBackups {
     /// Its recovery key, if it has one.
     pub recovery_key: Option<Digest>,
-    /// By name and epoch: the keys that it has listed, and those that were active here when it was asked.
+    /// The peer's coverage by key name and epoch. A key that was active on this node when the report was requested, but that the peer did not list, counts as not backed up.
     pub keys: HashMap<(String, u32), BackupCoverage>,
 }
 
@@ -112,7 +112,7 @@ pub struct BackupInventory {
     pub listed: bool,
     /// The reason why the backup directory is unusable.
     pub fault: Option<String>,
-    /// The last drill.
+    /// The receipt of the last drill (a test decryption of the backups), with its file's length and modification time.
     pub drill: (FileStamp, Option<Receipt>),
     /// The reason why the drill's receipt is unreadable. The drill then counts as failed.
     pub drill_fault: Option<String>,

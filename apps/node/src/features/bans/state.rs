@@ -1,5 +1,5 @@
 //! Per-key bans of peers (S-3.15). A ban takes effect in memory before it is on disk, and every session checks here
-//! before it sends to a peer. Otherwise a peer that failed a check in one session could learn a bit of this node's
+//! before it sends to a peer. Otherwise a peer that failed a check in one session could learn one bit of this node's
 //! long-lived secrets from each other session.
 //!
 //! A ban covers the key in every epoch of its shares.
@@ -50,7 +50,7 @@ impl Bans {
         }
     }
 
-    /// Bans a peer, in force when this returns.
+    /// Bans a peer in memory, with immediate effect. The caller must write the ban to the store.
     pub fn put(&self, ban: BanRow) {
         self.0.send_if_modified(|bans| {
             let new = !bans.iter().any(|existing| (&existing.key, &existing.peer) == (&ban.key, &ban.peer));

@@ -1,5 +1,8 @@
 //! The operator's consent to membership changes. It is given with `tallyd --accept-node`, required before a vote, and
 //! consumed by the activation.
+//!
+//! Each consent is stored under a subject, which names what changes: `node NAME` for one roster entry, or `voting` for
+//! the fault tolerance. An operator declares a machine gone by consenting to its removal or replacement.
 
 use crate::config::Config;
 use crate::features::bundle::BundleContext;
@@ -66,9 +69,7 @@ pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<Stri
 
 /// Checks that the operator has consented to every part of a change.
 ///
-/// A node may be lost after voting has begun on its new address, role or TLS key. Declaring it gone then displaces the
-/// consent to that change. So the displaced consent also counts for nodes that stay in the roster and are in
-/// `lost_since`.
+/// `lost_since` names the nodes that were declared gone after voting began. For them, the previous consent counts too. For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the operator consents to its removal, which overwrites the first consent. The vote on the address must still finish, because votes cannot be withdrawn.
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
@@ -105,7 +106,7 @@ pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Resu
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
     if ctx.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
-        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable")));
+        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable; stop it, or consent with --even-if-alive")));
     }
     Ok(())
 }
@@ -120,8 +121,7 @@ pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
     for change in consents(before, after) {
         let (subject, wanted) = subject_and_text(&change);
         let earlier = displaced(&subject);
-        // Keep a declaration that a machine is gone if it followed the consent to a change that retains the machine. It
-        // applies to the next change.
+        // If the operator declared a machine gone while this change, which keeps the machine, was being voted on, that declaration is unused. Keep it for the bundle that removes the machine.
         let applies_to_next_change = accepted(&ctx.config, &earlier) == Some(wanted)
             && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(ctx, before, &seat.node).is_ok());
         for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {

@@ -9,7 +9,7 @@ use tally_domain::{Edition, NodeName, Reason, Refusal};
 use tally_policy::Bundle;
 
 /// Refuses a bundle of a newer edition than the active one while a node of the roster cannot read it, or has not
-/// reported its edition since this node's start. Nodes that are `gone` do not matter.
+/// reported its edition since this node's start. Ignores the nodes in `gone`, which are being removed or replaced.
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
@@ -23,7 +23,7 @@ pub fn check(ctx: &BundleContext, active: &Bundle, next: &Bundle, gone: &BTreeSe
     refusal(next.edition(), reported).map_or(Ok(()), Err)
 }
 
-/// Refuses to change membership or exclude nodes from a quorum while a remaining node may run the first release, which
+/// Refuses to change membership or exclude nodes from a quorum while a remaining node may run version 0.1, which
 /// supports neither. The bundle's edition need not be raised first, so this works in a cluster that has lost a node.
 ///
 /// # Errors
@@ -37,7 +37,7 @@ pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeS
     refusal(Edition::Two, others.map(|name| (name, ctx.peers.status(name).edition))).map_or(Ok(()), Err)
 }
 
-/// Whether the nodes that may be newer than the first release form a quorum. The first release does not treat the
+/// Whether the nodes that may be newer than version 0.1 form a quorum. Version 0.1 does not treat the
 /// removal of a right as a restrictive change, and votes only after the time lock. An early vote without a quorum would
 /// only block every other successor of the active bundle until then.
 pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
@@ -45,7 +45,7 @@ pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
     is_quorum(&newer(names.map(|name| (name, ctx.peers.status(name).edition))), active.roster())
 }
 
-/// The nodes not known to run the first release. A node that has not reported its edition may be newer.
+/// The nodes not known to run version 0.1. A node that has not reported its edition may be newer.
 fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
     reported.filter(|(_, supported)| *supported != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
 }

@@ -6,7 +6,7 @@ use tally_domain::activation::{BundleCertificate, BundleVote};
 use tally_policy::{Change, Direction, changes};
 use tally_proto::v1;
 
-/// Encodes a bundle's state for clients, with its votes, its vetoes and, while it is open, its changes.
+/// Encodes a bundle's state for clients, with its votes, its vetoes and, while it can still become active, its changes.
 pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
     let row = &known.row;
     let changes = if known.state.is_open() { changed(ctx, known) } else { Vec::new() };

@@ -90,7 +90,7 @@ async fn announce_to(
     if response.vote.is_some() || response.willing {
         return Ok(Ok(response.vote.map(wire::signed_message_in)));
     }
-    // Nodes of the first release give no reason.
+    // Nodes of version 0.1 give no reason.
     let refusal = Refusal::new(Reason::parse(&response.reason).unwrap_or(Reason::BundleWaits));
     Ok(Err(if response.detail.is_empty() { refusal } else { refusal.with("detail", response.detail) }))
 }
@@ -125,8 +125,7 @@ pub async fn on_announcement(
     if bundle::find(ctx, name)?.is_none() {
         let bytes = fetch(ctx, &from, digest).await?;
         match propose::store_from_peer(ctx, &bytes).await {
-            // The bundle may follow one that this node does not know yet. Or it is one side of a fork, and a quorum has
-            // already chosen a side.
+            // The bundle may follow one that this node does not know yet. Or it is one of two bundles with the same version (a fork), and a quorum has already activated one of them.
             Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked) => {
                 catch_up(ctx, &from).await;
                 if bundle::find(ctx, name)?.is_none() {
@@ -221,7 +220,7 @@ pub fn activations(
 
 /// Asks a peer which bundles became active after this node's, and activates them here.
 pub async fn catch_up(ctx: &Arc<BundleContext>, peer: &NodeName) {
-    let _once = ctx.proposals.catch_up_lock().await;
+    let _catch_up_guard = ctx.proposals.catch_up_lock().await;
     for _ in 0..ROUNDS_MAX {
         match fetch_and_activate(ctx, peer).await {
             Ok(true) => return,
@@ -258,7 +257,7 @@ pub async fn catch_up_with_all(ctx: &Arc<BundleContext>) {
     }
 }
 
-/// Sends reachable peers the open and vetoed bundles that they have not acknowledged since this node started. Collects
+/// Sends reachable peers the pending and vetoed bundles that they have not acknowledged since this node started. Collects
 /// votes for bundles with no time lock remaining.
 pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
     let known = match bundle::all(ctx) {
@@ -293,12 +292,12 @@ pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
 ///
 /// # Errors
 /// Those of the operation; `BUNDLE_MISMATCH` when the nodes' bundles still differ.
-pub async fn retry_on_new_bundle<T, Doing>(
+pub async fn retry_on_new_bundle<T, Fut>(
     ctx: &Arc<BundleContext>,
-    operation: impl Fn() -> Doing,
+    operation: impl Fn() -> Fut,
 ) -> Result<T, Refusal>
 where
-    Doing: Future<Output = Result<T, Refusal>>,
+    Fut: Future<Output = Result<T, Refusal>>,
 {
     for _ in 0..RETRIES_MAX {
         match operation().await {

@@ -30,7 +30,7 @@ pub fn refused(detail: impl Into<String>) -> Refusal {
     Refusal::new(Reason::BundleRoster).with("detail", detail)
 }
 
-/// Checks a change against what this node knows of its peers and keys. The nodes of `without` are not waited for.
+/// Checks a change against what this node knows of its peers and keys. Excluded nodes need not have reported which bundle editions they support.
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, `BUNDLE_ROSTER`, `NODE_HOLDS_KEYS`.
@@ -50,7 +50,7 @@ pub fn check(
     let own = next.roster().node(ctx.name()).filter(|own| change.altered.contains(&own.name));
     if let Some(Err(fault)) = own.map(|own| ctx.tls.check(next.roster(), own)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
-        return Err(refused(format!("{} still uses a TLS certificate for another key or address", ctx.name())));
+        return Err(refused(format!("{} still uses a TLS certificate for another key or address; install the new one and send SIGHUP", ctx.name())));
     }
     let lost = lost_keys(ctx, active.roster(), next.roster());
     if lost.is_empty() {

@@ -65,7 +65,7 @@ pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<B
     store_proposal(ctx, bytes, false).await
 }
 
-/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is
+/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle proposed by a client is
 /// rejected. One from a peer is stored, but gets no vote until all nodes support it.
 async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
@@ -120,7 +120,7 @@ fn delay_ms(ctx: &BundleContext, active: &Bundle) -> u64 {
     max.map_or(delay, |max| delay.min(max.ms))
 }
 
-/// Opens a bundle and checks that the active one's admins have signed it as the successor. Its validity period is not
+/// Loads a bundle and checks that the active bundle's admins have signed it as the successor. Its validity period is not
 /// checked. Loading a bundle checks every rule, so it runs on a blocking thread, and once for each bundle.
 pub(super) async fn opened(
     ctx: &Arc<BundleContext>,

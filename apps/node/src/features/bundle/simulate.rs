@@ -98,8 +98,7 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
     detail.into_iter().map(|(_, detail)| detail).chain(others).collect()
 }
 
-/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after a
-/// permit for key creation.
+/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after the policy has permitted the request for key creation.
 fn check_freezes(ctx: &BundleContext, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
     let known = ctx.freezes.ledger();
     match intent.action {
@@ -134,8 +133,7 @@ pub fn evaluation(
     ctx.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
 }
 
-/// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a
-/// denial.
+/// Encodes a decision for a client. If `usage` is given, a permitted request that exceeds a limit's remaining budget is reported as denied.
 pub fn evaluation_out(
     bundle: &Bundle,
     evaluation: &Evaluation,

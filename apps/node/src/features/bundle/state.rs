@@ -13,12 +13,11 @@ const SUCCESSORS_MAX: usize = 4;
 /// The in-memory state of proposed bundles.
 #[derive(Default)]
 pub struct Proposals {
-    /// The last bundles that were verified as successors of the active one. Seeing, voting for and activating a bundle
-    /// each need it, soon after each other.
+    /// The last bundles that were verified as successors of the active one. The cache avoids verifying a bundle again for the vote and for the activation.
     successor: Mutex<VecDeque<Successor>>,
     /// The bundle states that each peer has acknowledged since startup.
     acknowledged: Mutex<HashSet<(AnnouncedState, NodeName)>>,
-    /// Forks that have been logged since this start: each is logged once.
+    /// The forks logged since startup, so that each is logged once. A fork is a second signed bundle with the same version.
     forks: Mutex<BTreeSet<Digest>>,
     /// Held while a bundle, vote or veto is checked and written, so that it is written once even if several peers send
     /// it.

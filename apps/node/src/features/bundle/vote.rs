@@ -4,6 +4,8 @@
 //! A vote is permanent, so a bundle that gets some votes but never a quorum blocks all others. Two rules protect
 //! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
 //! waiting for a lost node can be certified without it, once the operators have declared it gone.
+//!
+//! A node is willing if all its checks pass, including its operator's consent. Saying so does not commit it to vote.
 
 use crate::clock::now;
 use crate::features::bundle::{
@@ -34,9 +36,9 @@ pub enum Stage {
     /// Nodes only say whether they would vote.
     #[default]
     Polling,
-    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a later change.
+    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a membership change with a higher version.
     FirstVote,
-    /// A node that is asked to vote checks for itself that enough are willing. Later changes no longer matter.
+    /// A node that is asked to vote checks for itself that enough are willing. Competing changes with higher versions are now ignored.
     Confirming,
     /// The collecting node has voted.
     Voting,
@@ -58,7 +60,7 @@ pub type VoteReply = Result<Option<SignedMessage>, Refusal>;
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`, `BUNDLE_EDITION`, `NODE_NOT_ACCEPTED`,
-/// `NODE_ALIVE`, `NODE_HOLDS_KEYS`, and as [`propose::learn`].
+/// `NODE_ALIVE`, `NODE_HOLDS_KEYS`, and as [`propose::store_from_peer`].
 pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> VoteReply {
     let _lock = ctx.proposals.write_lock().await;
     let active = ctx.bundle();
@@ -248,7 +250,7 @@ async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> 
     let mut replies = gossip::query_all(ctx, name, query).await?;
     replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
     check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
-    // Count lost nodes as willing, because the collecting node has already spent its vote. A new machine that waits for
+    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine that waits for
     // a lost sync source is better than a permanently blocked bundle chain.
     replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
     check_quorum(&required_consenters(before, after), &replies)

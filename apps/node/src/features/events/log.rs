@@ -57,7 +57,7 @@ pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal>
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
-/// Rejects a filter that names an unknown tenant. With such a typo, a ledger would receive no payments.
+/// Rejects a filter that names an unknown tenant. With such a typo, the receiver would silently miss that tenant's events.
 ///
 /// # Errors
 /// `PARAMETER_RANGE`, `STORAGE`.

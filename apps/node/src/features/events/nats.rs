@@ -107,7 +107,7 @@ impl NatsSink {
         })
     }
 
-    /// `tally.events.acme.request.signed.v1`
+    /// The NATS subject of an event, such as `tally.events.acme.request.signed.v1`.
     fn subject_of(&self, event: &CloudEvent) -> String {
         format!(
             "{}.{}.{}",
@@ -133,7 +133,7 @@ impl NatsConnection<'_> {
         self.client.connection_state() == State::Disconnected
     }
 
-    /// Sends all, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
+    /// Publishes all events, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
     pub(super) async fn send(
         &self,
         events: &[CloudEvent],

@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// How often a changing position is stored. A crash repeats the events of this interval.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// A yielding sink reads its next page after one second, or once the log has grown by two thirds of a page. So it
+/// A sink with a backlog pauses while requests are in progress. It reads its next page of log entries after one second, or once the log has grown by two thirds of a page. So it
 /// catches up even on a node that is never idle.
 const GROWTH_MAX: u64 = PAGE_ENTRIES as u64 * 2 / 3;
 const YIELD_MAX: Duration = Duration::from_secs(1);

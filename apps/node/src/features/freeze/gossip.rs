@@ -22,7 +22,7 @@ const PAGE_SIZE: usize = 64;
 /// cluster-wide together. That makes 33 pages, which are reread if freezes are lifted meanwhile.
 const PAGES_MAX: u32 = 100;
 
-/// Announces an item to every peer, with any others that the peer has not answered. Returns which peers have the item
+/// Announces a freeze or unfreeze (an item) to every peer, together with any earlier items that the peer has not answered. Returns which peers have the item
 /// and which do not yet.
 pub async fn announce_to_all(ctx: &Arc<FreezeContext>, item: &FreezeItem) -> v1::Told {
     let (reachable, unreachable): (Vec<_>, Vec<_>) =

@@ -1,5 +1,8 @@
 //! Returns each node's latest signatures to it, so that it can detect that it was restored from an older copy. Also
 //! exchanges operators' acceptances of such nodes.
+//!
+//! An acceptance records that an operator has run `tallyd --accept-restore` for a restored peer, which ends the fencing
+//! of that peer.
 
 use super::{fence, peer_head};
 use crate::features::heartbeat::HeartbeatContext;

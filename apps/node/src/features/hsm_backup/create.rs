@@ -2,6 +2,9 @@
 //! never leave the HSM.
 //!
 //! The outer result reports node errors. The inner one reports HSM errors, which callers may retry.
+//!
+//! The transfer key is shared by the primary and standby HSMs, and wraps keys for copying between them. In a backup
+//! copy, the key is wrapped under a carrier key, which is encrypted to the recovery key.
 
 use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
@@ -39,8 +42,7 @@ pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: HsmScheme
     Ok(match with_copy(ctx, HomeKey::Signing(id, scheme), &target.key).await? {
         Ok(created) => Ok(created.public_key.ok_or(Reason::Hsm)?),
         Err(HsmError::Unsupported { .. }) => ctx.hsm.create_signing_key(id, scheme).await,
-        // Only a key created without a backup copy has its public key in the HSM. Any other key has lost its copy in a
-        // crash. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
+        // Only a key created without a backup copy has its public key in the HSM. If the public key is missing, the key was created with a copy that a crash lost before it was stored. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
         Err(HsmError::KeyExists { .. }) => match ctx.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
                 let detail = "this request was interrupted before its key was backed up: retry with a new request ID";

@@ -1,5 +1,9 @@
 //! Restores the keys of a node's former machines onto this one, which is not serving. Every step is repeatable, and a
 //! key counts as restored only after the last.
+//!
+//! A manifest is a machine's signed list of its key files. A key file holds the key's image (its rows in the store),
+//! which includes wrapped copies of its HSM keys. A token domain's cards are in further files, called pages. The grant,
+//! which the custodians issue, decrypts these files.
 
 use super::record;
 use crate::clock::now;
@@ -34,15 +38,15 @@ struct Former {
     file: Digest,
     /// When that manifest was signed.
     signed_at: UnixMillis,
-    /// [`newest_manifest`] of the backup directory.
+    /// When the newest manifest of any former machine in the backup directory was created.
     newest_at: UnixMillis,
 }
 
 /// Where the newest backup of a key is.
 enum Source {
-    /// A former machine has it.
+    /// A former machine of this node wrote the backup.
     Former(Former),
-    /// A former machine has it, and a later machine has left no backup at all.
+    /// A former machine wrote the backup, but a later machine left no manifest and may have changed the key.
     Skipping(Former),
     /// This machine has backed the key up itself.
     Own,
@@ -112,7 +116,7 @@ pub async fn restore_all(
     Ok(outcomes)
 }
 
-/// The time of the newest manifest from a machine other than `this`, or 0 if there is none.
+/// The time of the newest manifest from another machine, or 0 if there is none.
 pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMillis {
     let manifests =
         files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
@@ -223,7 +227,7 @@ fn name_batch(ctx: &HsmBackupContext, KeyFile { record, image, .. }: &KeyFile) -
     }
     let Some(signed) = &image.certificate else { return Ok(None) };
     let is_free = known.is_none_or(|held| *held.record == *record) && ctx.keys.get(&record.name).is_none();
-    ensure!(is_free, "the name of this key is another key's name on this node");
+    ensure!(is_free, "the name of this key is another key's name on this node: restore into a cluster that has not reused the name");
     let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
     let certified = ctx.bundle().roster().verify_with_history(|then| certificate.verify(then));
     ensure!(

@@ -1,5 +1,8 @@
 //! Reports the backup state of each key whose home node this is, with a remedy if it is not backed up. Also lists
 //! obsolete files.
+//!
+//! A drill is a test decryption of the backups. A grant is the file with which custodians let a node decrypt its
+//! backups. A manifest is a machine's signed list of its backup files.
 
 use super::writer::BackupWriter;
 use crate::clock::now;
@@ -12,13 +15,13 @@ use tally_recovery::drill::Outcome;
 use tally_recovery::hsm_backup::{is_hsm_backup, kind_of};
 use tally_recovery::{Kind, RecoveryError};
 
-/// The lag from which a key counts as not backed up: many rounds, so that a burst of writes raises no alarm.
+/// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes raises no alarm.
 const LAG_MAX_MS: u64 = 30_000;
 
 const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
      everything that depends on this key, and retire this one";
 
-/// The facts about KEKs and token domains that the status shows. Those features depend on this one, so it cannot call
+/// The information about KEKs and token domains that the status shows. Those features depend on this one, so it cannot call
 /// them directly.
 pub trait KeyFacts: Send + Sync {
     /// The number of a KEK's newest version.
@@ -144,7 +147,7 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
         restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
     let is_replaced = |stored: &StoredBackup| {
         let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
-        // A grant for copies under a former recovery key is made from the files under that key.
+        // Files under a former recovery key must stay while any wrapped key still needs that recovery key, because the grant for re-encrypting it is built from those files.
         let same_key = Some(stored.recovery_key) == writer.ctx.backup.backups().key_id();
         let complete = writer
             .complete

@@ -1,5 +1,9 @@
 //! Keeps the backup directory in sync with the store. A round writes the changed pages of cards, then their key files,
 //! then the manifest. Only then does it destroy the replaced files. So the directory always holds one complete backup.
+//!
+//! A page is a file with one group of a token domain's cards. A key file holds one key's stored state and the digests
+//! of its pages. The manifest is this machine's signed list of key files, and its generation number increases with each
+//! version.
 
 use super::{KeyFacts, record, status};
 use crate::clock::now;
@@ -39,7 +43,7 @@ pub(super) struct CompleteBackup {
     pub without_copy: Vec<String>,
     /// Whether all copies are for the present recovery key.
     pub recovery_key_check: Result<(), RecoveryError>,
-    /// The time up to which a manifest has covered the key.
+    /// All changes to the key before this time are in a backup that a manifest lists.
     pub complete_at: Option<UnixMillis>,
 }
 
@@ -51,7 +55,7 @@ pub(super) struct BackupWriter {
     pub complete: HashMap<KeyName, CompleteBackup>,
     /// Why the last round has failed.
     pub fault: Option<String>,
-    /// Keys with files that are newer than their last complete backup.
+    /// Keys whose backup has been started, but whose new key file has not been written yet.
     behind: HashSet<KeyName>,
     verified: HashSet<[u8; 16]>,
     /// The generation number of the next manifest, once it is stored.
@@ -89,7 +93,7 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
         status::report(&writer);
         ctx.metrics.count_round(Task::HsmBackup);
         let pause = outcome.inspect_err(|_| waiting.clear()).unwrap_or(timings().hsm_backup);
-        let _late = tokio::time::timeout(pause, ctx.hsm_backups.wake.notified()).await;
+        let _timeout_result = tokio::time::timeout(pause, ctx.hsm_backups.wake.notified()).await;
     }
 }
 
@@ -123,7 +127,7 @@ impl BackupWriter {
             status::report(self);
         }
         for (_, reply) in waiting.extract_if(.., |(name, _)| !self.behind.contains(name)) {
-            let _gone = reply.send(());
+            let _send_result = reply.send(());
         }
         let more = self.discard_replaced().await?;
         let outdated = more || self.tracked.iter().any(|key| key.needs_maintenance);
@@ -206,7 +210,7 @@ impl BackupWriter {
         let record = HsmKeyRecord::from_bytes(&image.record)?;
         let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
         let (generation, recovery_key) =
-            (self.generation().await?, self.ctx.backup.backups().key_id().context("no recovery key")?);
+            (self.generation().await?, self.ctx.backup.backups().key_id().context("the node has no recovery key; set `key` under [recovery]")?);
         let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
         let (without_copy, recovery_key_check) =
             (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));

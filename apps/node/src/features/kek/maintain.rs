@@ -79,7 +79,7 @@ impl KekMaintenance {
 /// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records
 /// completion. The sequence is repeated after a crash, which is safe because destroying a missing key succeeds.
 async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
-    let _changing = ctx.keks.change_lock().await;
+    let _change_guard = ctx.keks.change_lock().await;
     // The destruction may have been cancelled while this task waited for the lock.
     let current = ctx.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
     let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
@@ -97,7 +97,7 @@ async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersi
     Ok(())
 }
 
-/// Stores an event of a version and returns the new version, or the old one if the event does not apply to it.
+/// Stores a state transition of a KEK version and returns the updated version. Returns it unchanged if the transition does not apply.
 async fn apply_event(
     ctx: &Arc<KekContext>,
     kek: &KeyName,

@@ -1,4 +1,7 @@
 //! An in-memory copy of the stored versions of this node's own KEKs (key-encryption keys).
+//!
+//! The transfer key is shared by the primary and standby HSMs. KEK versions are wrapped under it to be copied to the
+//! standby.
 
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};

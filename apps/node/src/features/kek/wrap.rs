@@ -35,7 +35,7 @@ pub async fn call(ctx: Arc<KekContext>, call: Call, action: Action, attached: At
 
 fn admit(ctx: &KekContext, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
     with_kek(ctx, opened, |opened, kek| {
-        // The answers to all four calls have these fields in common.
+        // The stored results of wrap, unwrap, rewrap and data key generation can all be decoded as a `WrapResponse`.
         let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
         let previous = previous.as_ref().map(|b| b.wrapped.as_slice());
         Ok((admit_wrap(opened, kek, attached, previous, ctx.name(), &ctx.bundle(), now())?, Wrap))

@@ -1,4 +1,7 @@
 //! Checkpoints of this node's log, signed by its HSM identity.
+//!
+//! A note is a checkpoint in its signed text form. The frontier holds the roots of the Merkle tree's complete subtrees,
+//! which suffice to append entries and compute the root hash.
 
 use crate::features::log::LogContext;
 use crate::features::log::state::CheckpointState;

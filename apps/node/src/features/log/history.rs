@@ -39,7 +39,7 @@ pub struct LoggedDecision {
     pub from: Option<Origin>,
     /// Digest of the intent.
     pub digest: Digest,
-    /// The intent, unless it is too far back in the log.
+    /// The intent, or `None` if it is not the last one that the scan read before this decision.
     pub intent: Option<Intent>,
     /// The verdict.
     pub verdict: Verdict,
@@ -130,7 +130,7 @@ fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Opti
     Some(RequestEntry { index, time, tenant, request, event: request_event })
 }
 
-/// Returns the rule under which this node permitted a completed request, or an empty string if no permit was logged
+/// Returns the rule under which this node permitted a completed request, or an empty string if no such decision was logged
 /// shortly before completion. The search goes back only by the maximum call duration, because a request that waited for
 /// approvers may be a day old.
 ///

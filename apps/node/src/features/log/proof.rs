@@ -1,4 +1,7 @@
 //! Merkle proofs for this node's own audit log: the root of any prefix, and the proof that the whole log extends it.
+//!
+//! A frontier holds the roots of the complete subtrees over a prefix of the log, which suffice to append leaves and
+//! compute the root hash.
 
 use crate::features::log::LogContext;
 use std::ops::Range;

@@ -1,6 +1,9 @@
 //! Replays past requests under a draft bundle. Each request is evaluated once, at the time of its effective decision
 //! and with the approvals and rejections that it had. Requests are replayed in log order, so that the draft's limits
 //! fill as they would have.
+//!
+//! A request may have been decided several times, for example before and after approval. `timeline` selects the
+//! decision that counts, which is called the effective decision.
 
 mod timeline;
 mod windows;
@@ -112,7 +115,7 @@ impl Replay<'_> {
             self.counts.skipped += 1;
             return None;
         };
-        // The log names the nearest rule of a denial, and the draft only rules that forbid: the two cannot be compared.
+        // Rule names are not compared for denials. The log may name a near miss, whereas the replay names only `forbid` rules.
         let same_rule = original.verdict == "deny" || original.rule.is_empty() || original.rule == now.outcome.rule;
         if original.label() == now.outcome.label() && same_rule {
             self.counts.unchanged += 1;

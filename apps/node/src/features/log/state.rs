@@ -1,4 +1,7 @@
 //! The last checkpoints of the log.
+//!
+//! A frontier holds the roots of the complete Merkle subtrees over a prefix of the audit log. A note is a checkpoint in
+//! its signed text form.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;

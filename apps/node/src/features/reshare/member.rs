@@ -1,5 +1,8 @@
 //! One participant's side of a change of shares. The node admits the client's request independently, once for the
 //! session and again for its vote.
+//!
+//! Dealers are the current holders that contribute their shares to the session. The new shares are stored as prepared,
+//! and are used only once a quorum has voted for their epoch.
 
 use super::{Change, Permit, admit};
 use crate::clock::now;
@@ -66,8 +69,7 @@ impl JoinedSession {
         }
         check_no_competing_change(ctx, &permit).await?;
         let lock = lock(ctx, key).await?;
-        // A dealer honours its earlier votes even if it will not vote now, because a new machine among the voters knows
-        // of none.
+        // Refuse an epoch number that this node has already reached or voted for, even if it only deals now. The voters may not detect the conflict, because a replacement machine has no record of earlier votes.
         if Report::own(&*ctx.store, key, None)?.last >= proposal.epoch.0 {
             return Err(Reason::KeyChanging.into());
         }
@@ -136,7 +138,7 @@ async fn admit_forwarded(
     request.opened = request.opened.with_approvals(wire::envelopes_in(forwarded.approvals));
     let intent = request.opened.intent();
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
-    let _turn = Change::prepare(ctx, intent).await;
+    let _action_lock = Change::prepare(ctx, intent).await;
     pipeline::join(ctx, &request, |ctx, opened, _| admit(ctx, opened, false)).await.map(Arc::new)
 }
 

@@ -34,7 +34,7 @@ pub async fn receive(ctx: &Arc<RetirementContext>, certificate: RetirementCertif
     store(ctx, vote, certificate).await
 }
 
-/// As [`receive`], for a certificate from a peer's list, which may be of an earlier roster.
+/// As [`receive`], for a certificate from a peer's list, whose votes may come from the machines of an earlier roster.
 pub async fn receive_listed(
     ctx: &Arc<RetirementContext>,
     peer: &NodeName,
@@ -86,7 +86,7 @@ async fn store(
 /// on its other nodes.
 ///
 /// # Errors
-/// `KEY_EXISTS` when the name is another key's here; `STORAGE`.
+/// `KEY_EXISTS` when the name belongs to a different key on this node; `STORAGE`.
 pub fn own_record(ctx: &RetirementContext, vote: &RetirementVote) -> Result<Option<Vec<u8>>, Refusal> {
     let key = &vote.key;
     let stored = ctx.store.key(key)?.map(|row| row.record).or(ctx.store.hsm_key(key)?.map(|row| row.record));

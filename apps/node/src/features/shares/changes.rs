@@ -1,4 +1,7 @@
 //! Tracks the changes of shares that are in progress, and the keys that need follow-up work.
+//!
+//! A change of shares is a refresh, repair or reshare. Its last step collects votes and switches to the new epoch. The
+//! follow-up work, such as erasing old shares, is done by `cleanup`.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -27,7 +30,7 @@ pub struct VotedChange {
     pub request: RequestId,
     /// The epoch that it starts from.
     pub from: Epoch,
-    /// The epoch of its shares.
+    /// The epoch of the new shares.
     pub to: Epoch,
     /// The leader that received the vote.
     pub leader: NodeName,
@@ -49,7 +52,7 @@ impl Epochs {
         LeaderGuard(self, (key.clone(), request))
     }
 
-    /// See [`LeaderGuard`].
+    /// Whether this node is currently leading the last step of this change.
     pub fn is_leading(&self, key: &KeyName, request: RequestId) -> bool {
         self.leading.lock().contains(&(key.clone(), request))
     }
@@ -74,7 +77,7 @@ impl Epochs {
         self.key_locks.lock().entry(key.clone()).or_default().clone()
     }
 
-    /// Schedules follow-up work on a key after a delay. `claimed` is an epoch that a peer reports having.
+    /// Schedules follow-up work on a key after a delay. The epoch, if any, is one that a peer reports having.
     pub fn schedule(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
         let at = Instant::now() + after;
         let mut due = self.due.lock();

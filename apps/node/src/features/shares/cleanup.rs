@@ -16,7 +16,7 @@ use tally_ports::hsm::{HsmError, SealingKeyId};
 use tally_ports::store::{EpochRow, EpochState, EpochWrite, UNTIL_COPIED, Write, WriteBatch};
 use tokio::task::JoinHandle;
 
-/// How often the node looks for keys that are due: until ids are copied, each signature takes one more round trip.
+/// How often the node looks for keys with outstanding work. It is short because, until a reshared key's used request IDs are copied from its former holders, each signature takes one more round trip.
 const TICK: Duration = Duration::from_millis(250);
 
 /// Runs until the runtime ends.

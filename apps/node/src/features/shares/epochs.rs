@@ -1,4 +1,7 @@
 //! Fetches the certified epochs of keys' shares, and switches to them.
+//!
+//! A node's report on a key contains its latest epoch certificate, the highest epoch that it has reached or voted for
+//! (`last`), and any key record that it has prepared for a change.
 
 use crate::clock::now;
 use crate::features::shares::SharesContext;
@@ -35,7 +38,7 @@ pub fn report(ctx: &SharesContext, request: &v1::FetchEpochRequest) -> Result<v1
     })
 }
 
-/// Returns the reports of the given peers that respond. Nodes of the first release lack this call.
+/// Returns the reports of the given peers that respond. Nodes of version 0.1 lack this call.
 pub async fn reports(
     ctx: &SharesContext,
     mut peers: Vec<NodeName>,
@@ -65,7 +68,7 @@ pub async fn catch_up(ctx: &Arc<SharesContext>, peers: Vec<NodeName>, key: &KeyN
     catch_up_from(ctx, &reports(ctx, peers, key, None).await, key).await
 }
 
-/// As [`catch_up`], with reports that are at hand.
+/// As [`catch_up`], with reports that the caller has already fetched.
 pub async fn catch_up_from(ctx: &Arc<SharesContext>, reports: &Reports, key: &KeyName) -> usize {
     let switching = async {
         match CertifiedEpoch::newest(key, reports, &ctx.store.key_epochs(key)?, ctx.bundle().roster()) {
@@ -111,8 +114,7 @@ pub async fn check_not_behind(
     behind().map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
 }
 
-/// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Beyond that,
-/// a voter's record does not matter.
+/// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Otherwise, a node that only votes does not need the latest epoch.
 pub async fn catch_up_if_signers_differ(
     ctx: &Arc<SharesContext>,
     leader: &NodeName,
@@ -128,10 +130,10 @@ pub async fn catch_up_if_signers_differ(
     }
 }
 
-/// Makes a certified epoch the active one, unless this node is that far already.
+/// Makes a certified epoch the active one, unless this node is already at that epoch or a later one.
 ///
 /// # Errors
-/// `STORAGE`; `KEY_EXISTS` when the name is another key's here.
+/// `STORAGE`; `KEY_EXISTS` when the name belongs to a different key on this node.
 pub async fn switch(ctx: &Arc<SharesContext>, certified: CertifiedEpoch) -> Result<(), Refusal> {
     let ctx = ctx.clone();
     // Run in a separate task, so that a cancelled caller cannot leave the in-memory state behind the disk.

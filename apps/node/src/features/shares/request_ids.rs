@@ -1,6 +1,9 @@
 //! Copies a key's used request IDs from its former holders. The signer sets before and after a reshare need not
 //! overlap, so without the copy an ID could get a second signature. Until the copy is complete, a leader asks the
 //! former holders about every request.
+//!
+//! A holder serves two lists: the IDs of its own requests, and then the IDs that it inherited from peers, for example
+//! through state sync. The request field `told` selects the second list.
 
 use super::cleanup::epoch_batch;
 use crate::clock::now;

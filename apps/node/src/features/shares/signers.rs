@@ -15,7 +15,7 @@ const NAMES_MAX: usize = 256;
 /// being barred from signing.
 type GroupKey = (KeyHealth, u8, Vec<[String; 3]>);
 
-/// How far a key is from being lost.
+/// How many of a key's holders can currently sign, relative to its threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyHealth {
     /// Fewer share-holders can sign than are needed.

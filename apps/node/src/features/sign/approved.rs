@@ -1,4 +1,7 @@
 //! Signs approved requests. The node that the client asked leads; if it does not, another share-holder takes over.
+//!
+//! Here, the `owner` of a pending request is the node to which the client sent it. It is unrelated to the owner
+//! replica.
 
 use crate::clock::now;
 use crate::features::sign::SignContext;
@@ -16,7 +19,7 @@ use tally_ports::store::PendingApprovalRow;
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
 
-/// Maintains requests that wait for approvals: ends expired ones, asks again under a new bundle, signs approved ones.
+/// Maintains requests that wait for approvals: ends expired ones, restarts approval after a bundle change, and signs approved ones.
 pub async fn maintain_pending(ctx: &Arc<SignContext>) {
     let rows = match ctx.store.pending_approvals() {
         Ok(rows) => rows,

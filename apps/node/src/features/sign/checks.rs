@@ -1,5 +1,9 @@
 //! The in-memory state of oblivious transfer (OT) checks (`tally_signer::checks`): interruption counts, the locks that
 //! serialize checks, and the number of sessions that a shutdown must wait for.
+//!
+//! In threshold ECDSA, whether a peer's message passes the check can reveal one bit of this node's long-lived OT
+//! secret, so each check lets a malicious peer test one guess. A failed check bans the peer. A check is interrupted if
+//! the node stops before storing its verdict. Too many interruptions block the peer until the key has new shares.
 
 use crate::state::keys::Keys;
 use parking_lot::Mutex;

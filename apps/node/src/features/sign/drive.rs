@@ -1,5 +1,8 @@
 //! Drives a session state machine of `tally-signer`. Feeds it events, carries out its actions in order, and aborts it
 //! when its peers are silent for too long.
+//!
+//! A turn is one call of the state machine with one event. `mark` is the stored record that the session's oblivious
+//! transfer checks are in progress; see `pending_checks`.
 
 mod exit;
 mod machine;
@@ -56,7 +59,7 @@ struct Driver<M: SessionMachine> {
     started_at: Instant,
     /// Deadline of the present stage, if it has one.
     stage_deadline: Option<Instant>,
-    /// Whether a test has made this node fall silent here.
+    /// Whether a test failpoint has stopped this session from sending messages.
     silent: bool,
 }
 
@@ -351,10 +354,10 @@ fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Res
     })
 }
 
-/// Delivers one message of a session about `key`, unless the peer is banned for that key before the message is through.
+/// Delivers one message of a session about `key`, unless the peer is banned for that key before delivery completes.
 ///
 /// # Errors
-/// When the peer is banned, cannot be reached or does not take it.
+/// When the peer is banned, cannot be reached or rejects the message.
 pub async fn deliver(
     ctx: &Arc<SignContext>,
     key: &KeyName,

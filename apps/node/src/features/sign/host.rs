@@ -36,7 +36,7 @@ use tally_signer::reservations::holds::Holds;
 use tally_signer::session::{Failure, Members};
 use tally_signer::sign_session::SignSession;
 
-/// The node, as leader and member see it.
+/// Implements the I/O interface that the leader and member logic of `tally-signer` call.
 pub(super) struct NodeHost {
     ctx: Arc<SignContext>,
 }
@@ -92,8 +92,7 @@ impl Host for NodeHost {
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
-        // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that the
-        // turn's wait time still measures the node's load.
+        // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that this computation's wait time still measures the node's load.
         let turn = QueuedBurst::new();
         tokio::task::yield_now().await;
         let (turn, done) = (turn.start(), catch_unwind(AssertUnwindSafe(work)));

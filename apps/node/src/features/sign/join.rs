@@ -1,5 +1,8 @@
 //! Handles calls from a leading node: verifies the intent, lets `tally_signer::member` decide, and encodes the
 //! response.
+//!
+//! On the wire, `claims` are limit reservations, `in_the_way` lists the reservations that conflict with them,
+//! `out_of_stock` means that the presignature is missing, and `leaf` is the sender's signed audit log position.
 
 use super::drive::drive_signature;
 use super::host::NodeHost;
@@ -62,7 +65,7 @@ async fn participate(
     ctx: Arc<SignContext>,
     JoinedSession { guards: held, inbox: slot, start, presigned }: JoinedSession<NodeHost>,
 ) {
-    tracing::info!(attempt = start.attempt.0, "joins");
+    tracing::info!(attempt = start.attempt.0, "this node joins the signing session");
     let key = start.reserved.permit().subject().intent().key.clone();
     // The driver has logged the failure and told the other members.
     if drive_signature(&ctx, slot, start, presigned).await.is_ok() {

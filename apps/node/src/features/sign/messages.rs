@@ -1,4 +1,8 @@
 //! Wire conversions of proposals and reports. `tally-signer` validates their content.
+//!
+//! An offer is a signer's vote, sent with its seed of the presignature (`opening`). On the wire,
+//! `claims` are limit reservations, `in_the_way` lists conflicting ones, and `leaf` is the sender's signed audit log
+//! position.
 
 use crate::features::sign::SignContext;
 use crate::net::wire;

@@ -4,6 +4,9 @@
 //! INVARIANT: at most one check fails per key and peer between two starts, and its mark is removed only in the write
 //! batch that records the failure. Counting one interruption per start therefore covers every unrecorded failure,
 //! however many sessions were open.
+//!
+//! A mark is a row in the store that says a check is in progress. Each check lets a malicious peer test one guess about
+//! this node's OT secret, so a crash must not hide a failed check.
 
 use crate::clock::now;
 use crate::features::sign::SignContext;
@@ -61,7 +64,7 @@ impl From<SessionHandle> for MarkedSlot {
 }
 
 impl CheckMarker {
-    /// Takes charge of a mark that is about to be written.
+    /// Creates the guard for a mark that is about to be written.
     ///
     /// # Errors
     /// `SIGNERS` during a shutdown.

@@ -14,7 +14,7 @@ use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::presign::{self, PresignParams};
 
-/// Pause when no key is short by a full batch. Demand accumulates meanwhile, so that one session makes several
+/// Pause between refills, unless a key needed more presignatures than one session makes. Demand accumulates meanwhile, so that one session makes several
 /// presignatures.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,7 +56,7 @@ async fn fill(ctx: &SignContext, host: &NodeHost) {
     }
 }
 
-/// Makes up to `count` presignatures with the best peers, and returns the number on success. After a failure, the
+/// Makes up to `count` presignatures with the first eligible peers in order of reachability, and returns the number on success. After a failure, the
 /// session's peers are skipped for a backoff period.
 async fn refill(
     ctx: &SignContext,
@@ -68,7 +68,7 @@ async fn refill(
     let record = presign::signing_key(host, key).ok()?;
     let mut peers = ctx.peers.by_reachability();
     peers.retain(|peer| {
-        // Nodes of the first release lack the call.
+        // Nodes of version 0.1 lack the call.
         let is_supported = ctx.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
         let is_due = failing.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
         is_supported && is_due && presign::can_request(host, &record, peer)

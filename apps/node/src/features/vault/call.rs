@@ -20,7 +20,7 @@ use tally_signer::request::{ClearedPermit, Permit};
 use tally_signer::tokens::{admit_token, check_commitment};
 use tally_tokenization::lifecycle::{NotUsable, StoredLifecycle, TokenLifecycle};
 use tally_tokenization::pan::Form;
-use tally_tokenization::{Call as Order, TokenCall};
+use tally_tokenization::{Call as CardOperation, TokenCall};
 use tasks::Worker;
 
 /// The data sent alongside an intent. The intent contains only a salted commitment to it.
@@ -39,14 +39,14 @@ impl AttachedCard {
         Self { salt, card: SecretBytes::new(card), subject }
     }
 
-    /// Checks the data against the commitment `commitment`, and reads the subject.
+    /// Checks the data against the intent's commitment, and reads the subject.
     fn subject(&self, commitment: &Digest) -> Result<Option<Subject>, Refusal> {
         let subject = subject(&self.subject)?;
         check_commitment(commitment, &self.salt, self.card.expose(), subject.as_ref())?;
         Ok(subject)
     }
 
-    /// Checks the data against the commitment `commitment`, and reads the card.
+    /// Checks the data against the intent's commitment, and reads the card.
     fn card(&self, commitment: &Digest) -> Result<Card, Refusal> {
         self.subject(commitment)?;
         card(self.card.expose(), &self.subject)
@@ -75,7 +75,7 @@ pub(super) fn decide(
     opened: VerifiedIntent,
     previous: Option<&[u8]>,
 ) -> Result<(Permit<TokenCall>, Arc<LoadedDomain>), Refusal> {
-    // If this is no longer the bundle that `opened` names, the store rejects the write, and the client retries.
+    // If another bundle has become active since the intent was verified, the store rejects the write, and the client retries.
     vault::with_domain(ctx, opened, |opened, domain, _| {
         admit_token(opened, domain, previous.is_some(), ctx.name(), &ctx.bundle(), now())
     })
@@ -90,27 +90,27 @@ fn admit(
 ) -> Admitted<CardCall> {
     let (permit, loaded) = decide(ctx, opened, previous)?;
     let task = match (&permit.operation().call, previous) {
-        (Order::Reveal { token, form }, _) => {
+        (CardOperation::Reveal { token, form }, _) => {
             Task::Reveal(Box::new(usable_row(ctx, &loaded, token, previous.is_some())?), *form)
         }
-        (Order::Search { card: commitment }, _) => {
+        (CardOperation::Search { card: commitment }, _) => {
             let card = attached.card(commitment)?;
             loaded.check_subject(card.subject.as_ref())?;
             ctx.check_owner()?;
             ctx.vaults.check_enumeration(&permit.intent().client, &card.pan)?;
             Task::Search(card)
         }
-        (Order::Show { token }, _) => Task::Show(token.clone()),
+        (CardOperation::Show { token }, _) => Task::Show(token.clone()),
         // The calls above only read, and run again when repeated. Those below change the vault, and run only once.
         (_, Some(result)) => Task::Repeat(result.to_vec()),
-        (Order::Tokenize { card: commitment }, None) => Task::Tokenize(attached.card(commitment)?),
-        (Order::Suspend { token }, None) => Task::Suspend { token: token.clone(), suspended: true },
-        (Order::Resume { token }, None) => Task::Suspend { token: token.clone(), suspended: false },
-        (Order::Delete { token }, None) => Task::Delete(token.clone()),
-        (Order::DeleteSubject { subject: commitment }, None) => {
+        (CardOperation::Tokenize { card: commitment }, None) => Task::Tokenize(attached.card(commitment)?),
+        (CardOperation::Suspend { token }, None) => Task::Suspend { token: token.clone(), suspended: true },
+        (CardOperation::Resume { token }, None) => Task::Suspend { token: token.clone(), suspended: false },
+        (CardOperation::Delete { token }, None) => Task::Delete(token.clone()),
+        (CardOperation::DeleteSubject { subject: commitment }, None) => {
             Task::DeleteSubject(attached.subject(commitment)?.ok_or_else(|| Refusal::malformed("subject"))?)
         }
-        (Order::TokenizeMany { .. } | Order::RevealMany { .. }, None) => return Err(Reason::Bug.into()),
+        (CardOperation::TokenizeMany { .. } | CardOperation::RevealMany { .. }, None) => return Err(Reason::Bug.into()),
     };
     Ok((permit, CardCall { loaded, task }))
 }
@@ -154,7 +154,7 @@ impl Work for CardCall {
         // A restore must not undo these calls, so their responses wait for the backup, even on a retry.
         let needs_backup = matches!(
             started.operation().call,
-            Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. }
+            CardOperation::Suspend { .. } | CardOperation::Delete { .. } | CardOperation::DeleteSubject { .. }
         );
         let worker = Worker { ctx, loaded: self.loaded, started, running };
         let message = match self.task {
@@ -178,8 +178,7 @@ impl Work for CardCall {
     }
 }
 
-/// Returns the row of a card token that may be revealed now. If the same intent reveals it `is_repeat`, a used-up card
-/// token is accepted.
+/// Returns the row of a card token that may be revealed now. A card token with no uses left is accepted if `is_repeat`, which means that the same intent has already revealed it.
 pub fn usable_row(
     ctx: &VaultContext,
     loaded: &LoadedDomain,

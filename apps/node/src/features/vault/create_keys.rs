@@ -1,5 +1,9 @@
 //! Creates keys for token domains in each of the node's HSMs. A key that was created but not stored has wrapped
 //! nothing, and its ID is not recorded anywhere.
+//!
+//! A domain's data keys encrypt card numbers, its KEK wraps the data keys, and its index key computes the keyed hashes
+//! by which cards are looked up. A hybrid domain has a `Sealing` KEK, which decrypts data keys into the node's memory.
+//! A strict domain has a `Wrapping` KEK, which unwraps them only inside the HSM.
 
 use crate::features::hsm_backup;
 use crate::features::vault::VaultContext;
@@ -144,7 +148,7 @@ async fn sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateError> {
     Err(CreateError::Standby(cause))
 }
 
-/// As `sealing_kek`, for a key that serves a single domain.
+/// Creates an index key or a strict domain's KEK in all of the node's HSMs or in none.
 async fn vault_key(ctx: &VaultContext, key: VaultKey) -> Result<(), CreateError> {
     let created = hsm_backup::create::vault_key(&ctx.hsm_backup, key)
         .await

@@ -1,5 +1,7 @@
 //! Cache of hybrid domains' data keys, in locked memory. A key stays for at most five minutes and 2^20 uses; a change
 //! of its domain purges it.
+//!
+//! A hybrid token domain encrypts card numbers in this process, with data keys that the HSM unwraps.
 
 mod locked;
 
@@ -24,7 +26,7 @@ const CACHE_TTL: Duration = Duration::from_secs(5 * 60 - 4);
 const USES_MAX: u64 = 1 << 20;
 
 /// Most data keys in the cache. Each takes a page of locked memory: 4 MiB together, half of what Linux lets a process
-/// lock by default. Where it is less, [`DataKeys::with_eviction`] drops them earlier.
+/// lock by default. If the limit is lower, [`DataKeys::with_eviction`] drops them earlier.
 const KEYS_MAX: usize = 1_000;
 
 /// All cached data keys.
@@ -60,7 +62,7 @@ impl DataKeys {
         if let Some(key) = self.cached(&loaded.domain, number, wrapped, uses) {
             return Ok(key);
         }
-        let _asking = self.unwrap_lock.lock().await;
+        let _unwrap_guard = self.unwrap_lock.lock().await;
         if let Some(key) = self.cached(&loaded.domain, number, wrapped, uses) {
             return Ok(key);
         }

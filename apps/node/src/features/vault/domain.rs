@@ -165,7 +165,7 @@ async fn follow_up(ctx: &Arc<VaultContext>, change: DomainChange, loaded: &Loade
     Ok(())
 }
 
-/// Refuses a rotation while another one of the same key is unfinished, before the HSM makes a key in vain.
+/// Refuses a rotation while another one of the same key is unfinished, so that the HSM does not create a key that would go unused.
 fn check_idle(ctx: &VaultContext, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
     let in_progress = vault::rotations(ctx, &loaded.domain)?;
     if in_progress.iter().any(|row| row.kind == key_kind && row.state != RotationState::Finished) {

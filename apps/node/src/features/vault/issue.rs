@@ -1,5 +1,7 @@
 //! Issues card tokens: generates them, encrypts and fingerprints the card numbers, and stores the rows. If some
 //! conflict with stored rows, it resolves the conflicts and retries.
+//!
+//! A fingerprint is a keyed hash of a card number, by which the vault recognises a card that it already has.
 
 use super::{encrypt, fingerprints};
 use crate::clock::now;
@@ -43,7 +45,7 @@ pub enum IssueOutcome {
     Refused(Refusal),
 }
 
-/// Card numbers on their way into the vault.
+/// A batch of card numbers that have been encrypted and given card tokens, but are not stored yet.
 pub struct Issuance {
     loaded: Arc<LoadedDomain>,
     cards: Vec<Option<Card>>,

@@ -1,5 +1,8 @@
 //! Background maintenance of token domains: rotates keys page by page, destroys keys that are marked for destruction,
 //! purges deleted domains, and evicts data keys from memory. All of this resumes after a crash.
+//!
+//! A page is one batch of card rows. An index key computes fingerprints, the keyed hashes by which cards are looked up.
+//! A rotation with `shred` also destroys the old key versions when it finishes.
 
 use super::{DecryptedRow, decrypt, domain_of, encrypt, fingerprints, scrub_wal};
 use crate::clock::now;
@@ -36,7 +39,7 @@ pub async fn run_maintenance(ctx: Arc<VaultContext>) {
     let mut backoff = Backoff::default();
     loop {
         let woken = ctx.vaults.wake.notified();
-        let _late = tokio::time::timeout(timings().vault, woken).await;
+        let _timeout_result = tokio::time::timeout(timings().vault, woken).await;
         ctx.vaults.expire();
         if !backoff.is_due(Instant::now()) {
             continue;

@@ -1,5 +1,8 @@
 //! Encrypts and decrypts card numbers with data keys: in the HSM for strict domains, and in this process for hybrid
 //! ones. Fingerprints are always computed in the HSM, with index keys.
+//!
+//! A fingerprint is a keyed hash of a card number (a blind index). A hybrid domain is one whose data keys are unwrapped
+//! into the node's memory.
 
 use super::index_id;
 use crate::features::vault::VaultContext;

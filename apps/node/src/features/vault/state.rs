@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 /// The vault's store, and what this node caches of it.
 pub struct Vaults {
-    /// The durable part.
+    /// The store's tables of token domains and cards.
     pub store: Arc<dyn Vault>,
     /// Cached domains; a change of a domain removes it.
     loaded: RwLock<HashMap<TokenDomain, Arc<LoadedDomain>>>,
@@ -52,7 +52,7 @@ impl LoadedDomain {
         KeyName::parse(self.domain.name.as_str()).map_err(|_| Reason::Tampered.into())
     }
 
-    /// Where card numbers are encrypted; none for a one-way domain, which does not store them.
+    /// Whether card numbers are encrypted in the HSM (strict) or in this process (hybrid). `None` for a one-way domain, which does not store them.
     pub fn mode(&self) -> Option<Mode> {
         match self.checked.spec().keeping {
             Reversibility::Reversible { mode, .. } => Some(mode),
@@ -121,7 +121,7 @@ impl Vaults {
         if let Some(cached) = self.loaded.read().get(domain) {
             return Ok(cached.clone());
         }
-        // Read under the lock: otherwise a domain that was read before a change could be cached after `forget`.
+        // Read under the lock: otherwise a domain that was read before a change could be cached after `invalidate`.
         let mut all = self.loaded.write();
         let loaded = Arc::new(self.read(domain)?);
         all.insert(domain.clone(), loaded.clone());

@@ -1,5 +1,7 @@
 //! Streaming tokenization and reveal. One signed intent opens the stream, and each message is then one write batch. An
 //! outcome is returned only once it is durable.
+//!
+//! An import tokenizes a file of cards. The store records the last line done, so that a later stream can resume it.
 
 use crate::clock::now;
 use crate::features::hsm_backup;
@@ -30,18 +32,18 @@ pub struct CardStream {
     started: ClearedPermit<TokenCall>,
     domain: TokenDomain,
     _guard: Arc<Guard>,
-    /// Rows that have come so far.
+    /// The number of rows received so far.
     rows: u64,
     rejected: u64,
     /// Lines of an import that were done before this stream.
     lines_done: u64,
 }
 
-/// A message whose cards are on their way into the vault.
+/// The cards of one message, encrypted but not stored yet.
 pub struct Prepared {
     first: u64,
     issue: Issuance,
-    /// The last line of an import.
+    /// The highest line number of the imported file in this message.
     line: u64,
 }
 

@@ -9,8 +9,7 @@
 use crate::net::cpu_burst::BurstTiming;
 use std::time::{Duration, Instant};
 
-/// Upper bound of the concurrency limit. With 2-of-3 keys, three nodes that each lead this many calls exactly fill each
-/// other's sessions.
+/// Upper bound of the concurrency limit. With 2-of-3 keys, each node joins about as many sessions as it leads, so it may lead half of its session limit.
 pub const WORK_MAX: usize = super::SESSIONS_MAX / 2;
 
 /// Lower bound of the concurrency limit.
@@ -45,7 +44,7 @@ impl AdaptiveLimit {
         self.limit
     }
 
-    /// Adds a burst's times, and after enough bursts adjusts the limit; `working` calls are being worked on.
+    /// Adds a burst's times, and after enough bursts adjusts the limit; `working` is the number of calls in progress.
     pub fn record_burst(&mut self, timing: BurstTiming, working: usize, now: Instant) {
         self.bursts += 1;
         self.timing.ran += timing.ran;

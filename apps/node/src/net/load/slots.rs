@@ -1,5 +1,8 @@
 //! Fair scheduling of work slots. The next slot goes to the client that holds the fewest, and on a tie to the one
 //! served longest ago. A client that asks for ten times the capacity therefore queues behind one that asks for little.
+//!
+//! A slot allows one expensive call to run. A burst is one stretch of a session's computation, and its wait for a
+//! processor measures the load; see `adaptive_limit`.
 
 use super::adaptive_limit::{AdaptiveLimit, WORK_MAX};
 use crate::net::cpu_burst::BurstTiming;
@@ -159,7 +162,7 @@ impl State {
         (self.limit() * 3).div_ceil(4)
     }
 
-    /// Whether a client may have a slot now. One that has none does not wait for those that have some.
+    /// Whether a client may have a slot now. A client's first slot is subject only to `WORK_MAX` and not to the adaptive limit, so that busy clients do not delay it.
     fn has_capacity(&self, client: &str) -> bool {
         let of_client = self.clients.get(client).map_or(0, |client| client.working);
         let limit = if of_client == 0 { WORK_MAX } else { self.limit() };

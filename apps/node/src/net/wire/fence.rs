@@ -1,4 +1,6 @@
 //! Converts the data that nodes exchange to detect a restored audit log: signatures, proofs and startup records.
+//!
+//! A startup record (`Start`) identifies one run of a node by its incarnation and the digest of its boot key.
 
 use super::{envelope_in, envelope_out, signed_message_in, signed_message_out};
 use tally_domain::restored::{STARTS_MAX, Start};
@@ -26,7 +28,7 @@ pub fn signed_out(signed: &SignedState, size: u64) -> v1::SignedByNode {
     }
 }
 
-/// A consistency proof of a log. Hashes of a wrong length are dropped, and the proof then proves nothing.
+/// A consistency proof of a log. Hashes of a wrong length are dropped, and the caller verifies the rest.
 pub fn proof_in(proof: &v1::LogProof) -> ConsistencyProof {
     let hashes = proof.hashes.iter().filter_map(|hash| Digest::from_slice(hash)).collect();
     ConsistencyProof { from: proof.from, hashes }

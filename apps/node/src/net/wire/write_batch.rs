@@ -26,7 +26,7 @@ pub struct BatchGroup {
 /// One write batch of one request.
 #[derive(Clone, PartialEq, Message)]
 pub struct PreparedBatch {
-    /// The revision of the store whose keys, freezes and bundle the follower had.
+    /// The store's change counter at the time when the follower loaded its keys, freezes and bundle.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     #[prost(string, tag = "2")]

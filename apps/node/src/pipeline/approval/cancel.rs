@@ -1,5 +1,4 @@
-//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that
-//! have released nothing for it have durably promised never to do so. For an HSM key or a token domain, the home node's
+//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that have not released (sent) a partial signature for it have durably promised never to do so. For an HSM key or a token domain, the home node's
 //! promise is enough. Cancelling a key's retirement or destruction needs enough promises that no majority remains, even
 //! if faulty nodes break theirs.
 

@@ -173,7 +173,7 @@ pub async fn on_announcement(
         let decoded = decode(ctx, opened.clone(), &from).await?;
         accept_pending(ctx, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
     };
-    // A restarted witness fetches the key here from the announcing peer, because the request's owner may be
+    // A restarted witness fetches the key here from the announcing peer, because the node that the client called may be
     // unreachable.
     let has_key = ctx.keys.get(&intent.key).is_some() || ctx.hsm_keys.get(&intent.key).is_some();
     let is_known = has_key && pending_row(ctx, &name.0, name.1)?.is_some();

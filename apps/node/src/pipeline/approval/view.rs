@@ -226,7 +226,7 @@ fn decision_out(row: &ApprovalRow) -> v1::PersonSaid {
     };
     let envelope = tally_signer::approval::envelope_of(row).unwrap_or_default();
     let key_id = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
-    // Clients of the first release refuse a `key` that they cannot read.
+    // Clients of version 0.1 refuse a `key` that they cannot read.
     let (key, passkey) =
         if key_id.starts_with(passkey::PREFIX) { (String::new(), key_id) } else { (key_id, String::new()) };
     v1::PersonSaid {

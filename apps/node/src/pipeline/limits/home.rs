@@ -1,5 +1,9 @@
 //! Velocity limits on work that a key's home node does alone with its HSM. If a limit applies, the home node must have
 //! a quorum certificate on disk before it calls the HSM. Every other node decides on its vote independently.
+//!
+//! A bucket's budget is a range of units, and each reservation takes parts of it. Two requests collide if they try to
+//! reserve the same units. `home_facts` are the size of the wrapped data and the KEK version, which voters cannot read
+//! from the intent.
 
 use crate::clock::now;
 use crate::net::wire;
@@ -64,7 +68,7 @@ pub async fn certify(
             Ok((reservation, own)) => {
                 collect_votes(ctx, opened, reservation, own, work.approvals(), home_facts).await?
             }
-            // A session that this node leads was faster.
+            // Another request on this node has reserved the same ranges first.
             Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
             Err(refusal) => return Err(refusal),
         };
@@ -156,7 +160,7 @@ async fn reserve(
     work: &HomeWork,
     budget_search: &BudgetSearch,
 ) -> Result<(HomeReservation, SignedMessage), Refusal> {
-    let _turn = ctx.budget_search.lock().await;
+    let _search_guard = ctx.budget_search.lock().await;
     let holder = work.claimant();
     let ranges = match limits::find_budget(ctx, &holder, budget_search)? {
         Ok(ranges) => ranges.ok_or(Reason::Bug)?,

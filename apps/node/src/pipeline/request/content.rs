@@ -1,6 +1,8 @@
 //! Detached content, which is sent separately from its intent. A client uploads it to one node. Every other node
 //! fetches it from the peer that sent the intent. A node checks it against the hash that the client signed, writes it
 //! to its audit log once, and then always reads it from there.
+//!
+//! The content is stored as consecutive audit log entries, one for each chunk. The peer API calls a chunk a piece.
 
 use super::offload_if;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
@@ -64,7 +66,7 @@ async fn attach(
     opened.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
 }
 
-/// Refuses detached content under a bundle of the first edition, where nodes may run that do not read it.
+/// Refuses detached content under bundle edition 1, because some nodes may then run a software version that does not support it.
 ///
 /// # Errors
 /// `OVERSIZED`.
@@ -99,7 +101,7 @@ pub fn on_fetch(ctx: &Pipeline, request: &v1::FetchContentRequest) -> Result<v1:
     Ok(v1::FetchContentResponse { pieces: read_chunks(ctx, id, request.first_piece, FETCH_CHUNKS)? })
 }
 
-/// A content from the log.
+/// Reads detached content from the audit log, and verifies its hash.
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
@@ -107,7 +109,7 @@ pub(super) fn read_verified(ctx: &Pipeline, content_ref: ContentRef, id: Content
     Ok(Some(read(ctx, content_ref, id)?).filter(|content| content_ref.matches(content)).ok_or(Reason::Tampered)?)
 }
 
-/// A content from the log; the caller checks its hash.
+/// Reads detached content from the audit log. The caller checks its hash.
 fn read(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
     read_chunks(ctx, id, 0, content_ref.size().div_ceil(CONTENT_CHUNK_BYTES))
 }
@@ -145,7 +147,7 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
         return Ok(());
     }
     let work = tokio::spawn(async move {
-        let _turn = guard;
+        let _fetch_guard = guard;
         let calls = content_ref.size().div_ceil(FETCH_CHUNKS * CONTENT_CHUNK_BYTES);
         let responses = stream::iter((0..).step_by(FETCH_CHUNKS).take(calls)).map(|first_piece| {
             let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
@@ -155,7 +157,7 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
         // The client cannot fix this, so report this node as temporarily unavailable.
         let unavailable = |reason: Reason| {
             tracing::warn!(%peer, reason = reason.as_str(), "cannot fetch a request's content");
-            Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}"))
+            Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}; retry with the same request ID"))
         };
         let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {

@@ -1,4 +1,6 @@
 //! Logs each received intent and its decision, including denials, before the node responds.
+//!
+//! A permit is a decision that the policy allows the request.
 
 use super::clocks;
 use super::content::verify_with_content;

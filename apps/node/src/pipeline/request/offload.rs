@@ -22,7 +22,7 @@ pub fn offload<W: Future>(ctx: &Pipeline, intent: &Intent, work: W) -> impl Futu
     offload_if(ctx, intent.detached.is_some(), work)
 }
 
-/// Like `aside`, for a request that is pending approval.
+/// Like [`offload`], for a request that is pending approval.
 pub fn offload_for_row<W: Future>(
     ctx: &Pipeline,
     row: &PendingApprovalRow,
@@ -50,7 +50,7 @@ async fn run_offloaded<W: Future>(permits: &Semaphore, mut work: std::pin::Pin<B
     }
     let mut next_permit = Box::pin(permits.acquire());
     poll_fn(|context| {
-        let Poll::Ready(_turn) = next_permit.as_mut().poll(context) else { return Poll::Pending };
+        let Poll::Ready(_permit) = next_permit.as_mut().poll(context) else { return Poll::Pending };
         next_permit.set(permits.acquire());
         block_in_place(|| HAS_PERMIT.sync_scope((), || work.as_mut().poll(context)))
     })

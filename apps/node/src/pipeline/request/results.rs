@@ -45,7 +45,7 @@ async fn store(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, peer: NodeName, res
     };
     let batch = member::result_batch(received, opened, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
     commit(ctx, batch).await?;
-    // A node that took part in a single-call signature receives the result here.
+    // A node that took part in a signature made from a presignature in one call receives the result here.
     let attempts = ctx.store.attempts(&intent.tenant, &intent.request_id)?;
     let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
     ctx.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });

@@ -33,7 +33,7 @@ pub struct Contents {
     pub decode_permits: DecodePermits,
 }
 
-/// See [`DECODE_PERMITS`].
+/// A semaphore that limits how many large requests are processed concurrently.
 pub struct DecodePermits(pub Semaphore);
 
 impl Default for DecodePermits {
@@ -100,7 +100,7 @@ impl Contents {
         Some(upload.bytes.clone())
     }
 
-    /// Drops an upload that the log has.
+    /// Drops an upload from memory.
     pub fn remove(&self, id: ContentId) {
         self.uploads().remove(&id);
     }

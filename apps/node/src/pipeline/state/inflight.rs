@@ -1,5 +1,4 @@
-//! One worker per request at a node: the task that holds the guard leads the request or takes part in it; others wait
-//! or step back (S-6.5).
+//! A lock for each request ID. Only the task that holds it may lead the request or take part in it. Other tasks wait or fail (S-6.5).
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -34,7 +34,7 @@ impl Decision {
     /// A decision about an intent.
     pub fn of(verified: &VerifiedIntent, outcome: Result<&str, &Refusal>) -> Self {
         let missing = match outcome {
-            // Each approval changes what is missing, and so the decision.
+            // The metadata lists the approvals still needed, so each new approval makes this a new decision.
             Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal.metadata.clone(),
             _ => BTreeMap::new(),
         };
@@ -148,7 +148,7 @@ mod tests {
         let denied = decision(refused(Reason::PolicyDenied), 1, &[]);
         assert!(
             log_if_new(1, &denied) && log_if_new(1, &permit(2, &[7])) && log_if_new(1, &denied),
-            "a verdict that changes is news"
+            "a changed verdict is logged again"
         );
     }
 }

@@ -40,11 +40,7 @@ impl Failpoint {
         })
     }
 
-    /// The failpoint of a write batch: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`,
-    /// `destroying`, `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`,
-    /// `bundle-active`, `keep`, `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`,
-    /// `start`, `key-end`, `erase`, `erased`, `told`, `adopt`, `learnt`, `restore`, `manifest`, `restore-key`,
-    /// `restore-page`, or none of them.
+    /// The failpoint of a write batch, named after the first of its writes that has a name below. Otherwise it is `concur` if the batch reserves limit budget, and empty if not. Tests select failpoints by these names.
     pub fn of(batch: &WriteBatch) -> Self {
         let name = batch.writes.iter().find_map(|w| match w {
             Write::Kek(write) => kek(write),
@@ -95,10 +91,10 @@ impl Failpoint {
 
     /// Does nothing in release builds.
     #[cfg(not(debug_assertions))]
-    pub fn pass(self, _: Moment) {}
+    pub fn crash_if_set(self, _: Moment) {}
 
     /// Pauses the write while the file at `TALLY_HOLD` lists this failpoint and moment. The node signals the pause by
-    /// creating `<step>.<moment>.reached` in the same directory.
+    /// creating `<failpoint>.<moment>.reached` in the same directory.
     #[cfg(debug_assertions)]
     pub async fn pause(self, moment: Moment) {
         /// Short enough not to slow down a test that pauses many writes.
@@ -152,7 +148,7 @@ pub fn is_silenced(stage: &str) -> bool {
 
 /// Always `false` in release builds.
 #[cfg(not(debug_assertions))]
-pub fn falls_silent(_: &str) -> bool {
+pub fn is_silenced(_: &str) -> bool {
     false
 }
 
@@ -167,7 +163,7 @@ pub fn corrupt_if_set(stage: &str, message: &mut [u8]) {
 
 /// Does nothing in release builds.
 #[cfg(not(debug_assertions))]
-pub fn cheats(_: &str, _: &mut [u8]) {}
+pub fn corrupt_if_set(_: &str, _: &mut [u8]) {}
 
 /// The words of the file that an environment variable names; none if the variable or the file is missing.
 #[cfg(debug_assertions)]

@@ -19,7 +19,7 @@ pub struct Metric {
     pub name: &'static str,
     /// The metric's kind.
     pub kind: Kind,
-    /// Its labels. Their values come from closed lists, from the roster or from the bundle, never from what a caller
+    /// Its labels. Their values come from fixed sets, from the roster or from the bundle, never from what a caller
     /// sends.
     pub labels: &'static [&'static str],
     /// Help text for people.

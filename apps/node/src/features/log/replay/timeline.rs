@@ -8,7 +8,7 @@ use tally_audit::event::Verdict;
 use tally_domain::approval;
 use tally_domain::{Approval, ApproverName, Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
-/// A decision that can be compared.
+/// A policy decision, in the form in which a replay compares the logged decision with the draft's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     /// `permit`, `deny` or `needs-approval`.

@@ -13,8 +13,7 @@ pub struct Windows(HashMap<BucketId, Window>);
 #[derive(Debug, Default)]
 struct Window {
     charges: VecDeque<(UnixMillis, Digest, u128)>,
-    /// The amount that each claimant holds. An operation that can happen only once is charged once, at its largest
-    /// amount.
+    /// The amount that each claimant holds. Mutually exclusive requests, such as two EVM transactions with the same nonce, share a claimant and are charged once, at the largest amount.
     by_claimant: HashMap<Digest, u128>,
     sum: u128,
 }

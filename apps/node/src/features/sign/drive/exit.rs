@@ -17,7 +17,7 @@ pub(super) struct AbortedSession {
     pub(super) mark: Option<CheckMarker>,
     pub(super) key: KeyName,
     pub(super) my_index: u8,
-    /// The message for the other members; `None` if a test has made this node fall silent.
+    /// The message for the other members; `None` if a test failpoint has stopped the session from sending.
     pub(super) abort: Option<Vec<u8>>,
 }
 

@@ -1,4 +1,6 @@
 //! The interface between the driver and a session state machine, with each protocol's timeouts.
+//!
+//! A turn is one call of `handle`. The driver, in `drive`, performs the actions that it returns.
 
 use rand::rngs::StdRng;
 use std::time::Duration;
@@ -55,7 +57,7 @@ pub trait SessionMachine: Send + 'static {
 /// milliseconds. A voter that misses the timeout is unreachable, and another round would wait for the same voter.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How much longer members wait for the leader to pass on the quorum, so that the leader gives up first and says why.
+/// How much longer members wait for the leader to forward the quorum's votes, so that the leader gives up first and says why.
 const LEADER_GRACE: Duration = Duration::from_secs(1);
 
 impl SessionMachine for SignSession {

@@ -1,4 +1,7 @@
 //! The vault's work for each single call. Every task records its outcome and returns the encoded response.
+//!
+//! To shred a card token is to erase its card number permanently. A fingerprint is a keyed hash of a card number, by
+//! which the vault finds a card without decrypting it.
 
 use super::{find, lifecycle_of};
 use crate::clock::now;

@@ -59,7 +59,7 @@ impl Drop for LockedKey {
             return;
         }
         let start = self.start();
-        // SAFETY: as above. A page that stays locked does no harm.
+        // SAFETY: the range is one allocation that this value still owns. A page that stays locked does no harm.
         let _unlocked = unsafe { munlock(start, PAGE_BYTES) };
     }
 }
