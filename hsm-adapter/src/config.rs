@@ -53,7 +53,8 @@ pub enum Role {
     Only,
     /// The first of two HSMs. It generates all keys, and its KEKs can be copied to the standby.
     Primary,
-    /// The second of two HSMs. It wraps and unwraps data keys and serves token domains while the primary is unavailable.
+    /// The second of two HSMs. It wraps and unwraps data keys and serves token domains while the primary is
+    /// unavailable.
     Standby,
 }
 

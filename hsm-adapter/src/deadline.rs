@@ -1,6 +1,6 @@
 //! The deadline of an operation.
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use parking_lot::{Condvar, MutexGuard};
 use std::time::{Duration, Instant};
 use tally_ports::hsm::HsmError;
@@ -22,7 +22,7 @@ impl OpDeadline {
 
     /// The fault for an operation that has no time left.
     pub fn timeout_fault(&self) -> Fault {
-        Fault { class: Class::Timeout, error: HsmError::Deadline { operation: self.operation, started: false } }
+        Fault { class: FaultClass::Timeout, error: HsmError::Deadline { operation: self.operation, started: false } }
     }
 }
 

@@ -20,7 +20,7 @@ mod target;
 mod token;
 mod wrap;
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use target::Target;
@@ -174,7 +174,7 @@ impl Check {
 
     /// The finding of a check that ended with an error.
     fn failed(&self, fault: &Fault) -> Finding {
-        let verdict = if fault.class == Class::Refused { Verdict::Refused } else { Verdict::Failed };
+        let verdict = if fault.class == FaultClass::Refused { Verdict::Refused } else { Verdict::Failed };
         let todo = match (self.needed, verdict) {
             (true, Verdict::Refused) => "a node needs this: look for a setting or policy of the HSM that forbids it",
             (true, _) => "a node needs this: check the HSM's own log",

@@ -9,7 +9,7 @@ use tally_ports::hsm::HsmError;
 
 /// The class of a failure, which decides what the adapter does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Class {
+pub enum FaultClass {
     /// The session, the login or a handle is gone: a new session may help.
     Session,
     /// The HSM or the connection to it has failed. This counts towards opening the circuit breaker.
@@ -31,30 +31,30 @@ pub enum Class {
 /// An error with its class.
 #[derive(Debug)]
 pub struct Fault {
-    pub class: Class,
+    pub class: FaultClass,
     pub error: HsmError,
 }
 
 impl Fault {
     /// A lost session, noticed by `function`.
     pub fn session(function: &'static str, code: &str) -> Self {
-        Self { class: Class::Session, error: HsmError::Device { operation: function, code: code.into() } }
+        Self { class: FaultClass::Session, error: HsmError::Device { operation: function, code: code.into() } }
     }
 
     /// An incorrect result from the HSM for `function`.
     pub fn bad_result(function: &'static str, what: &str) -> Self {
-        Self { class: Class::Device, error: HsmError::Device { operation: function, code: what.into() } }
+        Self { class: FaultClass::Device, error: HsmError::Device { operation: function, code: what.into() } }
     }
 }
 
 impl From<HsmError> for Fault {
     fn from(error: HsmError) -> Self {
         let class = match &error {
-            HsmError::Device { .. } | HsmError::Down { .. } => Class::Device,
-            HsmError::PinRefused => Class::Auth,
-            HsmError::Deadline { .. } | HsmError::Busy => Class::Timeout,
-            HsmError::Configuration { .. } => Class::Refused,
-            _ => Class::Input,
+            HsmError::Device { .. } | HsmError::Down { .. } => FaultClass::Device,
+            HsmError::PinRefused => FaultClass::Auth,
+            HsmError::Deadline { .. } | HsmError::Busy => FaultClass::Timeout,
+            HsmError::Configuration { .. } => FaultClass::Refused,
+            _ => FaultClass::Input,
         };
         Self { class, error }
     }
@@ -65,11 +65,11 @@ impl From<Error> for Fault {
         let Error::Pkcs11(rv, function) = e else {
             // `cryptoki` cannot read the module's answer: a wrong length, flag or type.
             let error = HsmError::Device { operation: "a PKCS#11 function", code: e.to_string() };
-            return Self { class: Class::Unknown, error };
+            return Self { class: FaultClass::Unknown, error };
         };
         let (class, operation, code) = (class(function, rv), name(function), code_name(rv));
         let error = match class {
-            Class::Auth if rv == RvError::PinLocked => config_error(
+            FaultClass::Auth if rv == RvError::PinLocked => config_error(
                 "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN".into(),
             ),
             _ if rv == RvError::PinExpired => config_error(
@@ -78,50 +78,54 @@ impl From<Error> for Fault {
                  configured location"
                     .into(),
             ),
-            Class::Auth => HsmError::PinRefused,
-            Class::Refused => config_error(format!("the HSM rejected {operation} with {code}")),
-            Class::Input => HsmError::Integrity,
-            Class::Session | Class::Device | Class::Timeout | Class::DataOrDevice | Class::Unknown => {
-                HsmError::Device { operation, code }
-            }
+            FaultClass::Auth => HsmError::PinRefused,
+            FaultClass::Refused => config_error(format!("the HSM rejected {operation} with {code}")),
+            FaultClass::Input => HsmError::Integrity,
+            FaultClass::Session
+            | FaultClass::Device
+            | FaultClass::Timeout
+            | FaultClass::DataOrDevice
+            | FaultClass::Unknown => HsmError::Device { operation, code },
         };
         Self { class, error }
     }
 }
 
 /// Classifies a return code. Function-specific meanings take precedence over the general ones.
-fn class(function: Function, rv: RvError) -> Class {
+fn class(function: Function, rv: RvError) -> FaultClass {
     use Function as F;
     use RvError as R;
     match (function, rv) {
         (
             F::Login,
             R::PinIncorrect | R::PinInvalid | R::PinLenRange | R::PinExpired | R::PinLocked | R::UserPinNotInitialized,
-        ) => Class::Auth,
+        ) => FaultClass::Auth,
 
         // A wrong tag, as the standard reports it. `cryptoki` has no name for the code of PKCS#11 3.0.
         (
             F::Decrypt,
             R::EncryptedDataInvalid | R::EncryptedDataLenRange | R::UnknownErrorCode(CKR_AEAD_DECRYPT_FAILED),
-        ) => Class::Input,
+        ) => FaultClass::Input,
         // SoftHSM 2.6 reports a wrong tag this way (its issue 690), but any module may report a broken HSM the same
         // way.
-        (F::Decrypt, R::GeneralError | R::FunctionFailed | R::DataInvalid | R::DataLenRange) => Class::DataOrDevice,
+        (F::Decrypt, R::GeneralError | R::FunctionFailed | R::DataInvalid | R::DataLenRange) => {
+            FaultClass::DataOrDevice
+        }
 
-        (F::UnwrapKey, R::WrappedKeyInvalid | R::WrappedKeyLenRange) => Class::Input,
+        (F::UnwrapKey, R::WrappedKeyInvalid | R::WrappedKeyLenRange) => FaultClass::Input,
         // SoftHSM 2.6 and Kryoptic (`CKR_DEVICE_ERROR`) report a modified blob this way, but any module may report a
         // broken HSM the same way.
         (
             F::UnwrapKey,
             R::GeneralError | R::FunctionFailed | R::DeviceError | R::EncryptedDataInvalid | R::EncryptedDataLenRange,
-        ) => Class::DataOrDevice,
+        ) => FaultClass::DataOrDevice,
 
         _ => default_class(rv),
     }
 }
 
 /// Classifies a return code regardless of the function.
-fn default_class(rv: RvError) -> Class {
+fn default_class(rv: RvError) -> FaultClass {
     use RvError as R;
     match rv {
         R::SessionHandleInvalid
@@ -133,7 +137,7 @@ fn default_class(rv: RvError) -> Class {
         | R::UnwrappingKeyHandleInvalid
         // A session is unusable if another operation is stuck in it, or if it has lost the operation just started.
         | R::OperationActive
-        | R::OperationNotInitialized => Class::Session,
+        | R::OperationNotInitialized => FaultClass::Session,
 
         R::DeviceError
         | R::DeviceMemory
@@ -144,7 +148,7 @@ fn default_class(rv: RvError) -> Class {
         | R::SlotIdInvalid
         | R::SessionCount
         // Some client libraries forget that they were initialized when their connection has died.
-        | R::CryptokiNotInitialized => Class::Device,
+        | R::CryptokiNotInitialized => FaultClass::Device,
 
         // The device works and refuses the request: another session would not help.
         R::PinExpired
@@ -170,10 +174,10 @@ fn default_class(rv: RvError) -> Class {
         | R::FunctionNotSupported
         | R::SessionReadOnly
         | R::TokenWriteProtected
-        | R::UserTypeInvalid => Class::Refused,
+        | R::UserTypeInvalid => FaultClass::Refused,
 
         // GENERAL_ERROR and FUNCTION_FAILED outside decryption and unwrapping, unexpected codes, and vendor codes.
-        _ => Class::Unknown,
+        _ => FaultClass::Unknown,
     }
 }
 
@@ -246,10 +250,10 @@ mod tests {
     fn s_4_2_error_code_meaning_depends_on_the_function() {
         let of = |function, rv| Fault::from(Error::Pkcs11(rv, function));
         assert_eq!(of(Function::Decrypt, RvError::EncryptedDataInvalid).error, HsmError::Integrity);
-        assert_eq!(of(Function::Sign, RvError::EncryptedDataInvalid).class, Class::Unknown);
+        assert_eq!(of(Function::Sign, RvError::EncryptedDataInvalid).class, FaultClass::Unknown);
         assert_eq!(of(Function::Login, RvError::PinIncorrect).error, HsmError::PinRefused);
         // A PIN error from another function must not block future logins.
-        assert_eq!(of(Function::Sign, RvError::PinIncorrect).class, Class::Unknown);
+        assert_eq!(of(Function::Sign, RvError::PinIncorrect).class, FaultClass::Unknown);
         for function in [Function::Login, Function::GenerateKeyPair] {
             let expired = of(function, RvError::PinExpired).error;
             assert!(
@@ -258,11 +262,11 @@ mod tests {
             );
         }
         assert_eq!(of(Function::Decrypt, RvError::UnknownErrorCode(0x42)).error, HsmError::Integrity);
-        assert_eq!(of(Function::Decrypt, RvError::DeviceError).class, Class::Device);
-        assert_eq!(of(Function::Decrypt, RvError::GeneralError).class, Class::DataOrDevice);
-        assert_eq!(of(Function::DecryptInit, RvError::GeneralError).class, Class::Unknown);
-        assert_eq!(of(Function::UnwrapKey, RvError::DeviceError).class, Class::DataOrDevice);
-        assert_eq!(of(Function::WrapKey, RvError::DeviceError).class, Class::Device);
+        assert_eq!(of(Function::Decrypt, RvError::DeviceError).class, FaultClass::Device);
+        assert_eq!(of(Function::Decrypt, RvError::GeneralError).class, FaultClass::DataOrDevice);
+        assert_eq!(of(Function::DecryptInit, RvError::GeneralError).class, FaultClass::Unknown);
+        assert_eq!(of(Function::UnwrapKey, RvError::DeviceError).class, FaultClass::DataOrDevice);
+        assert_eq!(of(Function::WrapKey, RvError::DeviceError).class, FaultClass::Device);
         assert!(matches!(
             of(Function::SignInit, RvError::MechanismInvalid).error,
             HsmError::Configuration { detail: what } if what.contains("C_SignInit with CKR_MECHANISM_INVALID")

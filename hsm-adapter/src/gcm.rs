@@ -1,6 +1,6 @@
 //! Single AES-GCM calls to an HSM, for each way in which HSMs choose the IV.
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::iv::IV_BYTES;
 use crate::profile::GcmIv;
 use cryptoki::mechanism::Mechanism;
@@ -35,13 +35,14 @@ pub fn detect_iv_mode(session: &Session, key: ObjectHandle) -> Result<GcmIv, Fau
             return Ok(if iv == [0; IV_BYTES] { GcmIv::Caller } else { GcmIv::Token });
         }
         Ok(_) => Fault::bad_result("C_Encrypt", "an unexpected output length"),
-        Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => fault,
+        Err(fault) if matches!(fault.class, FaultClass::Refused | FaultClass::Unknown) => fault,
         Err(fault) => return Err(fault),
     };
     encrypt(session, key, GcmIv::Appended, &mut iv, PROBE, PROBE).map(|_| GcmIv::Appended).map_err(|_| first_fault)
 }
 
-/// Encrypts `plaintext`. If the HSM generates its own IVs, `iv` is overwritten. In every mode, `iv` afterwards holds the value to pass to [`decrypt`].
+/// Encrypts `plaintext`. If the HSM generates its own IVs, `iv` is overwritten. In every mode, `iv` afterwards holds
+/// the value to pass to [`decrypt`].
 pub fn encrypt(
     session: &Session,
     key: ObjectHandle,

@@ -1,7 +1,7 @@
 //! An HSM's health: its circuit breaker, periodic checks and operation latencies.
 
 use crate::breaker::Breaker;
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::pool::Priority;
 use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
@@ -209,7 +209,7 @@ impl Health {
                     samples.add(elapsed);
                 }
             }
-            Err(fault) if fault.class == Class::Device => self.record_failure(fault.error.to_string()),
+            Err(fault) if fault.class == FaultClass::Device => self.record_failure(fault.error.to_string()),
             Err(_) => {}
         }
     }
@@ -354,11 +354,18 @@ mod tests {
     fn only_device_faults_mark_the_hsm_as_down() {
         let health = Health::new(PinState::Good);
         let fault = |class| Err::<(), _>(Fault { class, error: HsmError::Integrity });
-        for class in [Class::Input, Class::Session, Class::Refused, Class::Timeout, Class::Auth, Class::Unknown] {
+        for class in [
+            FaultClass::Input,
+            FaultClass::Session,
+            FaultClass::Refused,
+            FaultClass::Timeout,
+            FaultClass::Auth,
+            FaultClass::Unknown,
+        ] {
             (0..10).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(class)));
             assert!(health.admit().is_ok(), "{class:?}");
         }
-        (0..3).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(Class::Device)));
+        (0..3).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(FaultClass::Device)));
         assert!(matches!(health.admit(), Err(HsmError::Down { .. })));
     }
 }

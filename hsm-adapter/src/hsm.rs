@@ -9,7 +9,7 @@ mod vault;
 
 use crate::config::Config;
 use crate::deadline::OpDeadline;
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gate::WorkerId;
 use crate::health::{Check, Health, Operation};
 use crate::iv::IvGenerator;
@@ -71,8 +71,8 @@ pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
 }
 
 impl Pkcs11Hsm {
-    /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM was not created by a node or has
-    /// the wrong attributes. Blocks.
+    /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM was not created by a
+    /// node or has the wrong attributes. Blocks.
     ///
     /// This process never retries a PIN that the HSM has rejected. If the process is already logged in to the HSM, the
     /// PIN is not checked at all, because PKCS#11 has one login per process.
@@ -199,16 +199,16 @@ impl Hsm for Pkcs11Hsm {
         self.submit(Operation::ImportKek, move |worker, _| worker.import_kek(id, &transfer))
     }
 
-    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
-        self.submit(Operation::CreateDataKey, move |worker, _| worker.create_data_key(bytes, &under))
+    fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>> {
+        self.submit(Operation::CreateDataKey, move |worker, _| worker.create_data_key(bytes, &params))
     }
 
-    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.submit(Operation::Wrap, move |worker, _| worker.wrap(&under, &plaintext))
+    fn wrap(&self, params: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.submit(Operation::Wrap, move |worker, _| worker.wrap(&params, &plaintext))
     }
 
-    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.submit(Operation::Unwrap, move |worker, _| worker.unwrap(&under, &sealed))
+    fn unwrap(&self, params: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.submit(Operation::Unwrap, move |worker, _| worker.unwrap(&params, &sealed))
     }
 
     fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
@@ -262,17 +262,17 @@ impl Hsm for Pkcs11Hsm {
 
 /// The callbacks of the worker pool.
 fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration) -> PoolCallbacks<WorkerSession> {
-    let (opening, hanging) = (Arc::clone(shared), Arc::clone(shared));
-    let (failing, checking) = (Arc::clone(health), Arc::clone(health));
+    let (shared_for_open, shared_for_hung) = (Arc::clone(shared), Arc::clone(shared));
+    let (health_for_hung, health_for_tick) = (Arc::clone(health), Arc::clone(health));
     PoolCallbacks {
-        open: Box::new(move |id| WorkerSession::new(id, Arc::clone(&opening))),
+        open: Box::new(move |id| WorkerSession::new(id, Arc::clone(&shared_for_open))),
         hung: Box::new(move |id| {
-            hanging.token.module.gate.abandon(id);
-            failing.record_failure("a call into the PKCS#11 module is hung".into());
+            shared_for_hung.token.module.gate.abandon(id);
+            health_for_hung.record_failure("a call into the PKCS#11 module is hung".into());
         }),
         tick: Box::new(move |work_queue| {
-            if let Some(check) = checking.due_check(deadline) {
-                queue_health_check(work_queue, &checking, check);
+            if let Some(check) = health_for_tick.due_check(deadline) {
+                queue_health_check(work_queue, &health_for_tick, check);
             }
         }),
     }
@@ -286,7 +286,7 @@ fn queue_health_check(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<H
     drop(work_queue.submit(operation.priority(), op_deadline, move |worker, op_deadline| {
         let started_at = Instant::now();
         let mut outcome = probe_health(worker, op_deadline, check.new_session);
-        let broken = outcome.as_ref().is_err_and(|fault| fault.class == Class::Device);
+        let broken = outcome.as_ref().is_err_and(|fault| fault.class == FaultClass::Device);
         if check.restart && broken && worker.restart(op_deadline).is_ok_and(|done| done) {
             outcome = probe_health(worker, op_deadline, false);
         }
@@ -315,11 +315,11 @@ fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
 pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedState>, LoginGuard), Fault> {
     config.check()?;
     let module = Module::load(&config.module, config.mode)?;
-    let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
-    let token = module.find_token(&config, &inside)?;
-    let login = token.log_in(&config.pin, op_deadline, &inside)?;
+    let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+    let token = module.find_token(&config, &module_guard)?;
+    let login = token.log_in(&config.pin, op_deadline, &module_guard)?;
     let pin = config.pin;
-    let profile = config.profile.map_or_else(|| Profile::of(&token.manufacturer, &token.model), Ok)?;
+    let profile = config.profile.map_or_else(|| Profile::for_model(&token.manufacturer, &token.model), Ok)?;
     let (identity, capabilities) = (OnceLock::new(), OnceLock::new());
     let (role, ivs) = (config.role, IvGenerator::default());
     let discard_count = AtomicU64::new(0);

@@ -165,10 +165,10 @@ pub fn generate(session: &Session, key: Key, rules: KeyRules) -> Result<(), Faul
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
             session.generate_key(&Mechanism::AesKeyGen, &template)?
         }
-        Key::Vault(which) => {
+        Key::Vault(vault_key) => {
             let mut template = rules.templates.adapt(key.attributes());
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
-            let mechanism = match which {
+            let mechanism = match vault_key {
                 VaultKey::Wrapping(_) => Mechanism::AesKeyGen,
                 VaultKey::Index(_) => Mechanism::GenericSecretKeyGen,
             };

@@ -51,32 +51,33 @@ impl Module {
     /// module while another thread is inside it crashes.
     pub fn load(path: &Path, mode: Mode) -> Result<&'static Self, HsmError> {
         let path_text = path.display();
-        let real = path.canonicalize().map_err(|e| config_error(format!("the PKCS#11 module `{path_text}`: {e}")))?;
+        let canonical_path =
+            path.canonicalize().map_err(|e| config_error(format!("the PKCS#11 module `{path_text}`: {e}")))?;
         // Check before loading, because loading a library already runs its code.
         if mode == Mode::Production
-            && (spy::has_spy_name(path) || spy::has_spy_name(&real) || spy::has_spy_marker(&real))
+            && (spy::has_spy_name(path) || spy::has_spy_name(&canonical_path) || spy::has_spy_marker(&canonical_path))
         {
-            return Err(spy::refused(path));
+            return Err(spy::spy_module_error(path));
         }
         let mut modules = MODULES.lock();
-        if let Some(existing) = modules.get(&real) {
+        if let Some(existing) = modules.get(&canonical_path) {
             let forked =
                 || config_error(format!("`{path_text}` was in use before this process was forked: use a new process"));
             return if existing.owner.is_current() { Ok(existing) } else { Err(forked()) };
         }
         let _starting = Starting::begin(path);
-        let context = Pkcs11::new(&real)
+        let context = Pkcs11::new(&canonical_path)
             .map_err(|e| config_error(format!("`{path_text}` cannot be loaded as a PKCS#11 module: {e}")))?;
-        let directory = TokenDirectory::of(&real);
+        let directory = TokenDirectory::for_module(&canonical_path);
         initialize(&context, &directory).map_err(|e| init_error(path, &e))?;
         let info = context.get_library_info().map_err(|e| init_error(path, &e))?;
         if mode == Mode::Production && spy::reports_as_spy(info.manufacturer_id(), info.library_description()) {
-            return Err(spy::refused(path));
+            return Err(spy::spy_module_error(path));
         }
         let module: &'static Self = Box::leak(Box::new(Self {
             context,
             cryptoki: info.cryptoki_version().to_string(),
-            path: real.clone(),
+            path: canonical_path.clone(),
             gate: Gate::default(),
             directory,
             owner: OwnerProcess::current(),
@@ -84,7 +85,7 @@ impl Module {
             users: AtomicU32::new(0),
             tokens: Mutex::default(),
         }));
-        modules.insert(real, module);
+        modules.insert(canonical_path, module);
         Ok(module)
     }
 
@@ -106,10 +107,15 @@ impl Module {
     /// Finalizes and reinitializes the module so that it finds a lost HSM again, which destroys all sessions. Does
     /// nothing while another login or operation uses the module, because that would crash. Returns whether it restarted
     /// the module.
-    pub fn restart(&self, token: &Pkcs11Token, inside: &ModuleGuard, op_deadline: &OpDeadline) -> Result<bool, Fault> {
+    pub fn restart(
+        &self,
+        token: &Pkcs11Token,
+        module_guard: &ModuleGuard,
+        op_deadline: &OpDeadline,
+    ) -> Result<bool, Fault> {
         // Another login may be using a different, healthy HSM of this module.
         let Some(_alone) =
-            (self.users.load(Ordering::SeqCst) == 1).then(|| inside.exclusive(op_deadline.due)).flatten()
+            (self.users.load(Ordering::SeqCst) == 1).then(|| module_guard.exclusive(op_deadline.due)).flatten()
         else {
             return Ok(false);
         };

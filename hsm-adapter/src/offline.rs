@@ -47,9 +47,9 @@ impl OfflineHsm {
             profile: None,
         };
         let (module, op_deadline) = (Module::load(module, config.mode)?, OpDeadline::new("logging in", LOCK_TIMEOUT));
-        let inside = module.gate.enter(op_deadline.due).ok_or_else(|| error(op_deadline.timeout_fault()))?;
-        let token = module.find_token(&config, &inside).map_err(error)?;
-        let login = token.log_in(&config.pin, &op_deadline, &inside).map_err(error)?;
+        let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| error(op_deadline.timeout_fault()))?;
+        let token = module.find_token(&config, &module_guard).map_err(error)?;
+        let login = token.log_in(&config.pin, &op_deadline, &module_guard).map_err(error)?;
         Ok(Self { session: module.context.open_rw_session(token.slot()).map_err(error)?, _login: login })
     }
 
@@ -94,7 +94,12 @@ impl OfflineHsm {
     /// # Errors
     /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
-        let key = self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key that decrypts this backup; use the HSM that holds its recovery key".into()))?;
+        let key = self.find(modulus)?.ok_or_else(|| {
+            config_error(
+                "the HSM does not contain the key that decrypts this backup; use the HSM that holds its recovery key"
+                    .into(),
+            )
+        })?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 

@@ -21,7 +21,8 @@ impl OwnerProcess {
         self.0 == std::process::id()
     }
 
-    /// Fails in a forked child. Call this before taking any lock, because the lock may be held by a thread that exists only in the parent.
+    /// Fails in a forked child. Call this before taking any lock, because the lock may be held by a thread that exists
+    /// only in the parent.
     pub fn check(self) -> Result<(), HsmError> {
         if self.is_current() {
             Ok(())

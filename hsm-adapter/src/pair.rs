@@ -55,14 +55,16 @@ impl HsmPair {
         let serial = standby.token_serial.as_deref();
         let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Thread);
         let primary = Pkcs11Hsm::connect(Config { role: Role::Primary, ..primary })?;
-        let other = Pkcs11Hsm::connect(Config { role: Role::Standby, ..standby });
-        if let Ok(other) = &other {
-            ensure_distinct(primary.shared().token.names(), other.shared().token.names())?;
+        let standby_result = Pkcs11Hsm::connect(Config { role: Role::Standby, ..standby });
+        if let Ok(standby_result) = &standby_result {
+            ensure_distinct(primary.shared().token.names(), standby_result.shared().token.names())?;
         }
-        let other = other.and_then(|other| ensure_paired(primary.shared(), other.shared()).map(|()| other));
+        let standby_result = standby_result.and_then(|standby_result| {
+            ensure_paired(primary.shared(), standby_result.shared()).map(|()| standby_result)
+        });
         Ok(Self::from_connections(
             Arc::new(primary),
-            other.map(|other| Arc::new(other) as Arc<dyn Hsm>),
+            standby_result.map(|standby_result| Arc::new(standby_result) as Arc<dyn Hsm>),
             fallback_status,
         ))
     }
@@ -74,14 +76,22 @@ impl HsmPair {
     pub fn connect_remote(primary: RemoteConfig, standby: RemoteConfig) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
         let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Process);
-        let one = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
-        let other = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
-        if other.as_ref().is_ok_and(|other| other.identity() == one.identity()) {
-            let what = format!("`{}` is configured as primary and as standby; name another HSM under [hsm.standby]", primary.token_label);
+        let primary_hsm = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
+        let standby_result = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
+        if standby_result.as_ref().is_ok_and(|standby_result| standby_result.identity() == primary_hsm.identity()) {
+            let what = format!(
+                "`{}` is configured as primary and as standby; name another HSM under [hsm.standby]",
+                primary.token_label
+            );
             return Err(HsmError::Configuration { detail: what });
         }
-        let other = other.and_then(|other| compare_pair_remote(&primary, &standby).map(|()| other));
-        Ok(Self::from_connections(Arc::new(one), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), fallback_status))
+        let standby_result =
+            standby_result.and_then(|standby_result| compare_pair_remote(&primary, &standby).map(|()| standby_result));
+        Ok(Self::from_connections(
+            Arc::new(primary_hsm),
+            standby_result.map(|standby_result| Arc::new(standby_result) as Arc<dyn Hsm>),
+            fallback_status,
+        ))
     }
 
     fn from_connections(
@@ -199,32 +209,32 @@ impl Hsm for HsmPair {
         self.primary.create_kek(id)
     }
 
-    fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
-        let imported = self.on_standby(|standby| standby.replicate_kek(id, transfer));
+    fn replicate_kek(&self, id: KekId, wrapped_kek: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
+        let imported = self.on_standby(|standby| standby.replicate_kek(id, wrapped_kek));
         let (primary, standby) = (Arc::clone(&self.primary), self.standby.clone());
         Box::pin(async move {
             let check_value = imported.await?;
             // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
             if let (NO_CHECK_VALUE, Standby::Connected(standby)) = (check_value, standby) {
-                let under = SealParams { kek: id, aad: SAME_KEK.to_vec() };
-                let sealed = primary.wrap(under.clone(), SecretBytes::new(SAME_KEK.to_vec())).await?;
-                standby.unwrap(under, sealed).await?;
+                let params = SealParams { kek: id, aad: SAME_KEK.to_vec() };
+                let sealed = primary.wrap(params.clone(), SecretBytes::new(SAME_KEK.to_vec())).await?;
+                standby.unwrap(params, sealed).await?;
             }
             Ok(check_value)
         })
     }
 
-    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
-        self.with_failover(move |hsm| hsm.generate_data_key(bytes, under.clone()))
+    fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>> {
+        self.with_failover(move |hsm| hsm.generate_data_key(bytes, params.clone()))
     }
 
-    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn wrap(&self, params: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
         let copy = move || SecretBytes::new(plaintext.expose().to_vec());
-        self.with_failover(move |hsm| hsm.wrap(under.clone(), copy()))
+        self.with_failover(move |hsm| hsm.wrap(params.clone(), copy()))
     }
 
-    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.with_failover(move |hsm| hsm.unwrap(under.clone(), sealed.clone()))
+    fn unwrap(&self, params: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.with_failover(move |hsm| hsm.unwrap(params.clone(), sealed.clone()))
     }
 
     fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
@@ -238,11 +248,11 @@ impl Hsm for HsmPair {
     fn status(&self) -> Pending<HsmStatus> {
         let (primary, standby) = (self.primary.status(), self.standby.clone());
         Box::pin(async move {
-            let other = match standby {
+            let standby_status = match standby {
                 Standby::Connected(standby) => Box::new(standby.status().await),
                 Standby::Unreachable(status, error) => Box::new(HsmStatus { fault: Some(error), ..*status }),
             };
-            HsmStatus { standby: Some(other), ..primary.await }
+            HsmStatus { standby: Some(standby_status), ..primary.await }
         })
     }
 }

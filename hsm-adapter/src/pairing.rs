@@ -75,9 +75,9 @@ pub trait Partner {
 /// [`HsmError`]; [`HsmError::Configuration`] if both are the same HSM, or they belong to different pairs.
 pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, HsmError> {
     with_timeout(PAIRING_TIMEOUT, PAIRING, move |op_deadline| {
-        let (mut primary, one) = LocalPartner::open(Config { role: Role::Primary, ..primary }, *op_deadline)?;
-        let (mut standby, other) = LocalPartner::open(Config { role: Role::Standby, ..standby }, *op_deadline)?;
-        Ok(pair_up((&mut primary, &one), (&mut standby, &other))?)
+        let (mut primary, primary_info) = LocalPartner::open(Config { role: Role::Primary, ..primary }, *op_deadline)?;
+        let (mut standby, standby_info) = LocalPartner::open(Config { role: Role::Standby, ..standby }, *op_deadline)?;
+        Ok(pair_up((&mut primary, &primary_info), (&mut standby, &standby_info))?)
     })
 }
 
@@ -86,28 +86,28 @@ pub fn pair_up<P: Partner>(
     primary: (&mut P, &PartnerInfo),
     standby: (&mut P, &PartnerInfo),
 ) -> Result<VerifyingKey, HsmError> {
-    let ((primary, one), (standby, other)) = (primary, standby);
-    ensure_distinct(one.names(), other.names())?;
-    match (one.is_paired, other.is_paired) {
+    let ((primary, primary_info), (standby, standby_info)) = (primary, standby);
+    ensure_distinct(primary_info.names(), standby_info.names())?;
+    match (primary_info.is_paired, standby_info.is_paired) {
         (true, true) => {}
         (false, false) => create_transfer_key(primary, standby)?,
-        (true, false) => return Err(half_paired_error(one)),
-        (false, true) => return Err(half_paired_error(other)),
+        (true, false) => return Err(half_paired_error(primary_info)),
+        (false, true) => return Err(half_paired_error(standby_info)),
     }
-    let compared = compare(primary, standby);
-    if !one.is_paired && matches!(compared, Err(HsmError::Configuration { .. })) {
+    let compared = verify_same_transfer_key(primary, standby);
+    if !primary_info.is_paired && matches!(compared, Err(HsmError::Configuration { .. })) {
         // These HSMs cannot be paired. Remove the transfer key, or the primary would also be rejected when used alone.
         primary.destroy_transfer_key()?;
         standby.destroy_transfer_key()?;
     }
-    compared.map(|()| one.identity.clone())
+    compared.map(|()| primary_info.identity.clone())
 }
 
 /// Fails unless both HSMs have the same transfer key. Blocks.
 pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
     let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
     with_timeout(CONNECT_TIMEOUT, "comparing two HSMs", move |op_deadline| {
-        Ok(compare(
+        Ok(verify_same_transfer_key(
             &mut LocalPartner::from_shared(primary, *op_deadline),
             &mut LocalPartner::from_shared(standby, *op_deadline),
         )?)
@@ -115,10 +115,12 @@ pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> 
 }
 
 /// Fails if one HSM is configured in both roles. HSMs are identified by label, serial number and manufacturer.
-pub fn ensure_distinct(one: [&str; 3], other: [&str; 3]) -> Result<(), HsmError> {
-    if one == other {
-        let [label, ..] = one;
-        return Err(config_error(format!("`{label}` is configured as primary and as standby; name another HSM under [hsm.standby]")));
+pub fn ensure_distinct(primary_info: [&str; 3], standby_info: [&str; 3]) -> Result<(), HsmError> {
+    if primary_info == standby_info {
+        let [label, ..] = primary_info;
+        return Err(config_error(format!(
+            "`{label}` is configured as primary and as standby; name another HSM under [hsm.standby]"
+        )));
     }
     Ok(())
 }
@@ -137,7 +139,7 @@ fn create_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(
 }
 
 /// Fails unless both HSMs have the same transfer key.
-pub fn compare<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
+pub fn verify_same_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
     let proof = primary.create_proof()?;
     standby.verify_proof(&proof)
 }

@@ -2,7 +2,7 @@
 //!
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gcm;
 use crate::keys::identity;
 use crate::profile::{Capabilities, GcmIv, Probed, UnwrapValueLen};
@@ -61,7 +61,7 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
     let probed = match bytes {
         Ok(bytes) => {
             let (without, with) =
-                (unwraps(session, wrapping, &bytes, false)?, unwraps(session, wrapping, &bytes, true)?);
+                (can_unwrap(session, wrapping, &bytes, false)?, can_unwrap(session, wrapping, &bytes, true)?);
             Ok(match (without, with) {
                 (true, true) => UnwrapValueLen::Allowed,
                 (true, false) => UnwrapValueLen::Forbidden,
@@ -69,7 +69,7 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
                 (false, false) => UnwrapValueLen::Unavailable,
             })
         }
-        Err(refused) if refused.class == Class::Refused => Ok(UnwrapValueLen::Unavailable),
+        Err(refused) if refused.class == FaultClass::Refused => Ok(UnwrapValueLen::Unavailable),
         Err(fault) => Err(fault),
     };
     session.destroy_object(wrapped)?;
@@ -77,7 +77,7 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
     probed
 }
 
-fn unwraps(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool) -> Result<bool, Fault> {
+fn can_unwrap(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool) -> Result<bool, Fault> {
     let mut template = vec![
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -94,7 +94,7 @@ fn unwraps(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool
             session.destroy_object(unwrapped)?;
             Ok(true)
         }
-        Err(refused) if refused.class == Class::Refused => Ok(false),
+        Err(refused) if refused.class == FaultClass::Refused => Ok(false),
         failed => selftest::require_accepted(selftest::KEY_WRAP, failed.map(|_| true)),
     }
 }

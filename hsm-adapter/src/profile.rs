@@ -107,7 +107,7 @@ impl Profile {
     }
 
     /// The built-in profile for a manufacturer and model.
-    pub fn of(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
+    pub fn for_model(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
         for text in PROFILES {
             let profile: Self =
                 toml::from_str(text).map_err(|e| config_error(format!("cannot parse a built-in HSM profile: {e}")))?;
@@ -223,10 +223,10 @@ mod tests {
     fn every_profile_parses_and_is_matched_by_its_hsm_info() {
         let all: Vec<Profile> = PROFILES.iter().map(|text| toml::from_str(text).unwrap()).collect();
         for profile in &all {
-            assert_eq!(Profile::of(&profile.manufacturer, &profile.model).unwrap(), *profile);
+            assert_eq!(Profile::for_model(&profile.manufacturer, &profile.model).unwrap(), *profile);
         }
         let run: Vec<_> = all.iter().filter(|p| p.run).map(|p| p.name.as_str()).collect();
         assert_eq!(run, ["softhsm-2.6", "kryoptic-1.5"]);
-        assert_eq!(Profile::of("ACME", "vault 1").unwrap().name, "other");
+        assert_eq!(Profile::for_model("ACME", "vault 1").unwrap().name, "other");
     }
 }

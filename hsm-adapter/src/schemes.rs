@@ -1,6 +1,6 @@
 //! Probes which signing keys an HSM can generate, using session key pairs that are destroyed afterwards.
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::keys::signing_keys;
 use crate::module::Pkcs11Token;
 use crate::profile::Schemes;
@@ -19,7 +19,7 @@ pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Re
     let offers = |scheme| match try_scheme(scheme) {
         // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
         // because it has just generated a pair on another curve.
-        Err(fault) if p256 && fault.class == Class::Unknown => Ok(false),
+        Err(fault) if p256 && fault.class == FaultClass::Unknown => Ok(false),
         outcome => is_supported(outcome),
     };
     let secp256k1 = ecdsa && offers(HsmScheme::EcdsaSecp256k1)?;
@@ -44,7 +44,7 @@ fn supports_rsa(token: &Pkcs11Token, list: &[MechanismType]) -> Result<bool, Fau
 fn is_supported(outcome: Result<(), Fault>) -> Result<bool, Fault> {
     match outcome {
         Ok(()) => Ok(true),
-        Err(fault) if fault.class == Class::Refused => Ok(false),
+        Err(fault) if fault.class == FaultClass::Refused => Ok(false),
         Err(fault) => Err(fault),
     }
 }

@@ -1,7 +1,7 @@
 //! Known-answer tests of an HSM's AES-GCM and AES-KW, run before the HSM is used. The test keys are published values,
 //! held as session objects. An HSM that computes a different result is rejected.
 
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm::{decrypt, encrypt};
 use crate::iv::IV_BYTES;
 use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
@@ -188,7 +188,7 @@ impl Tester<'_> {
                     self.created.push(key);
                     return Ok(key);
                 }
-                Err(refused) if refused.class == Class::Refused => self.method = SelfTest::RoundTrip,
+                Err(refused) if refused.class == FaultClass::Refused => self.method = SelfTest::RoundTrip,
                 Err(fault) => return Err(fault),
             }
         }
@@ -227,7 +227,7 @@ fn flipped(bytes: &[u8]) -> Vec<u8> {
 fn is_rejected<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
     match outcome {
         Ok(_) => Ok(false),
-        Err(fault) if fault.class == Class::Session => Err(fault),
+        Err(fault) if fault.class == FaultClass::Session => Err(fault),
         Err(_) => Ok(true),
     }
 }
@@ -235,11 +235,15 @@ fn is_rejected<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
 /// Treats the HSM's rejection of valid data as a failed self-test.
 pub fn require_accepted<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result<T, Fault> {
     outcome.map_err(|fault| match fault.class {
-        Class::Input | Class::DataOrDevice => self_test_failure(mechanism),
+        FaultClass::Input | FaultClass::DataOrDevice => self_test_failure(mechanism),
         _ => fault,
     })
 }
 
 fn self_test_failure(mechanism: &str) -> Fault {
-    config_error(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result; examine it with `tally hsm doctor`")).into()
+    config_error(format!(
+        "the HSM fails the self-test of {mechanism}: it returned an incorrect result; examine it \
+         with `tally hsm doctor`"
+    ))
+    .into()
 }

@@ -176,7 +176,7 @@ fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pendi
             reply.with(hsm.seal_rows(key.into(), rows.collect()))
         }
         Request::UnsealRows { key, rows } => {
-            let rows = rows.into_iter().map(|(aad, seal)| SealedRow { aad: aad.to_vec(), seal: seal.into() });
+            let rows = rows.into_iter().map(|(aad, seal)| SealedRow { aad: aad.to_vec(), encrypted: seal.into() });
             reply.with(hsm.unseal_rows(key.into(), rows.collect()))
         }
         Request::Status => {

@@ -30,7 +30,7 @@ pub struct DirectoryLock(File);
 impl TokenDirectory {
     /// Finds the directory before the module is initialized, so the module cannot be asked what it is. It counts as
     /// SoftHSM if its file name says so, or if `SOFTHSM2_CONF` is set.
-    pub fn of(module: &Path) -> Self {
+    pub fn for_module(module: &Path) -> Self {
         let is_named = module.file_name().is_some_and(|name| name.to_string_lossy().contains("softhsm"));
         let conf = match std::env::var_os("SOFTHSM2_CONF") {
             Some(file) => std::fs::read_to_string(file).ok(),

@@ -30,7 +30,7 @@ pub fn reports_as_spy(manufacturer: &str, description: &str) -> bool {
 }
 
 /// The error for such a module.
-pub fn refused(path: &Path) -> HsmError {
+pub fn spy_module_error(path: &Path) -> HsmError {
     config_error(format!(
         "the module `{}` logs the data that passes through it, including the PIN, so it is refused in production \
          mode",

@@ -15,7 +15,7 @@ use vault::StrictKeys;
 
 use crate::config::Role;
 use crate::deadline::OpDeadline;
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gate::{ObjectLock, WorkerId};
 use crate::iv::{IV_BYTES, IvGenerator};
 use crate::keys::{self, Key, KeyRules, generate, identity};
@@ -109,11 +109,14 @@ impl WorkerSession {
                 },
             };
             let fault = mark_started_on_retry(fault, attempt);
-            if matches!(fault.class, Class::Session | Class::Device | Class::DataOrDevice | Class::Unknown) {
+            if matches!(
+                fault.class,
+                FaultClass::Session | FaultClass::Device | FaultClass::DataOrDevice | FaultClass::Unknown
+            ) {
                 self.close_session();
             }
-            let may_retry =
-                matches!(fault.class, Class::Session | Class::DataOrDevice | Class::Unknown) && retries_left > 0;
+            let may_retry = matches!(fault.class, FaultClass::Session | FaultClass::DataOrDevice | FaultClass::Unknown)
+                && retries_left > 0;
             if !may_retry || Instant::now() >= op_deadline.due {
                 return Err(fault);
             }
@@ -278,9 +281,9 @@ impl WorkerSession {
         }
         self.op_deadline = *op_deadline;
         let module = self.shared.token.module;
-        let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
         self.close_session();
-        module.restart(self.shared.token, &inside, op_deadline)
+        module.restart(self.shared.token, &module_guard, op_deadline)
     }
 
     /// Takes the exclusive object lock, which is required to find, create or destroy objects.
@@ -328,14 +331,14 @@ impl WorkerSession {
 
     /// Classifies an ambiguous error. It is a device fault if the HSM cannot sign on a new session either.
     fn classify_ambiguous(&mut self, fault: Fault) -> Fault {
-        if !matches!(fault.class, Class::DataOrDevice | Class::Unknown) {
+        if !matches!(fault.class, FaultClass::DataOrDevice | FaultClass::Unknown) {
             return fault;
         }
         self.close_session();
         match self.ensure_session() {
             Ok(()) => fault,
-            Err(worse) if worse.class == Class::Auth => worse,
-            Err(_) => Fault { class: Class::Device, ..fault },
+            Err(session_fault) if session_fault.class == FaultClass::Auth => session_fault,
+            Err(_) => Fault { class: FaultClass::Device, ..fault },
         }
     }
 
@@ -353,7 +356,7 @@ impl WorkerSession {
                 }
                 // Key pairs need no test here. The code that creates them verifies a signature with the public key
                 // afterwards.
-                Key::Vault(which) => self.test_vault_key(session, which, found),
+                Key::Vault(vault_key) => self.test_vault_key(session, vault_key, found),
                 Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity => Ok(()),
             }
         });
@@ -394,8 +397,8 @@ impl WorkerSession {
 impl Drop for WorkerSession {
     fn drop(&mut self) {
         // If the gate stays closed, the module is hung or restarting. Leave the session for the module to clean up.
-        let inside = self.shared.token.module.gate.enter(Instant::now() + CLOSE_TIMEOUT);
-        if inside.is_some() {
+        let module_guard = self.shared.token.module.gate.enter(Instant::now() + CLOSE_TIMEOUT);
+        if module_guard.is_some() {
             self.close_session();
         }
     }
@@ -417,8 +420,8 @@ fn empty_hsm_fault() -> Fault {
 /// can sign.
 fn escalate_after_retries(fault: Fault, retries_left: u32) -> Fault {
     match fault.class {
-        Class::Session | Class::DataOrDevice | Class::Unknown if retries_left == 0 => {
-            Fault { class: Class::Device, ..fault }
+        FaultClass::Session | FaultClass::DataOrDevice | FaultClass::Unknown if retries_left == 0 => {
+            Fault { class: FaultClass::Device, ..fault }
         }
         _ => fault,
     }

@@ -1,10 +1,10 @@
-//! A bare share is only the 32-byte secret scalar, without the other state that signing needs, such as the oblivious transfer secrets of ECDSA. Backups store this form, and a dealer needs it in a
-//! reshare.
+//! A bare share is only the 32-byte secret scalar, without the other state that signing needs, such as the oblivious
+//! transfer secrets of ECDSA. Backups store this form, and a dealer needs it in a reshare.
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Suite, Taproot};
 use crate::share::{KeyPublic, KeyShare, Secret};
-use crate::sharing::{lagrange, point_bytes, public, read_secret, secret, sum};
+use crate::sharing::{lagrange, point_bytes, read_secret, secret, sum, times_generator};
 use std::collections::BTreeSet;
 use tally_domain::key::KeyRecord;
 use tally_domain::{PartyIndex, Scheme, SecretBytes};
@@ -113,7 +113,7 @@ fn interpolate<C: Suite>(shares: &[BareShare]) -> Result<SecretBytes, Fault> {
 
 fn public_point(scheme: Scheme, scalar: &[u8]) -> Result<Vec<u8>, Fault> {
     fn for_suite<C: Suite>(scalar: &[u8]) -> Result<Vec<u8>, Fault> {
-        point_bytes::<C>(public(&*read_secret::<C>(scalar)?)).ok_or(Fault::caller(Misuse::BadShare))
+        point_bytes::<C>(times_generator(&*read_secret::<C>(scalar)?)).ok_or(Fault::caller(Misuse::BadShare))
     }
     match scheme {
         Scheme::Ed25519 => for_suite::<Ed25519>(scalar),

@@ -83,8 +83,9 @@ pub enum Misuse {
     Scripts,
     /// The message is not 32 bytes long, as ECDSA and Taproot require.
     DigestLength,
-    /// A member of the signer set S has supplied no partial signature or seed, or a non-member has supplied a partial signature.
-    NotAllOfS,
+    /// A member of the signer set S has supplied no partial signature or seed, or a non-member has supplied a partial
+    /// signature.
+    MissingSigner,
     /// A batch is empty, is too large, or does not have one presignature per input. Also used for fewer than t distinct
     /// shares.
     Count,

@@ -9,7 +9,7 @@ use crate::frost::{Ed25519, Taproot};
 use crate::machine::{Machine, Messages, Outgoing, PartyContext, Progress, RoundMessages, Step};
 use crate::session::SessionId;
 use crate::share::KeyShare;
-use crate::wire::Kind;
+use crate::wire::ProtocolKind;
 use rand_core::CryptoRng;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex, Scheme, Threshold};
@@ -21,7 +21,8 @@ pub struct Keygen(Machine<Round>);
 pub struct KeygenOutput {
     /// This node's share. It must be encrypted and stored durably before the record is signed.
     pub share: KeyShare,
-    /// The root public key, from which child keys are derived. secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
+    /// The root public key, from which child keys are derived. secp256k1: 33 bytes compressed, for Taproot too.
+    /// Ed25519: 32 bytes.
     pub public_key: Vec<u8>,
     /// Each party's public share, in the order of the index.
     pub public_shares: Vec<Vec<u8>>,
@@ -61,17 +62,17 @@ impl Keygen {
         let ctx = |kind| PartyContext { kind, session, me, peers };
         let (ctx, round, messages) = match scheme {
             Scheme::EcdsaSecp256k1 => {
-                let ctx = ctx(Kind::KeygenDkls);
+                let ctx = ctx(ProtocolKind::KeygenDkls);
                 let (round, messages) = dkls::start(&ctx, threshold)?;
                 (ctx, Round::DklsFragments(round), messages)
             }
             Scheme::Ed25519 => {
-                let ctx = ctx(Kind::KeygenFrost);
+                let ctx = ctx(ProtocolKind::KeygenFrost);
                 let (round, messages) = frost::start(&ctx, threshold, rng)?;
                 (ctx, Round::Ed25519Commitments(round), messages)
             }
             Scheme::Taproot => {
-                let ctx = ctx(Kind::KeygenFrost);
+                let ctx = ctx(ProtocolKind::KeygenFrost);
                 let (round, messages) = frost::start(&ctx, threshold, rng)?;
                 (ctx, Round::TaprootCommitments(round), messages)
             }

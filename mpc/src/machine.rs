@@ -3,7 +3,7 @@
 
 use crate::fault::{BadMessage, Fault, Misuse};
 use crate::session::SessionId;
-use crate::wire::{self, Address, Kind};
+use crate::wire::{self, MessageAddress, ProtocolKind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub enum Progress<T> {
 
 /// A session, and this node's position in it.
 pub(crate) struct PartyContext {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ProtocolKind,
     pub(crate) session: SessionId,
     pub(crate) me: PartyIndex,
     /// The other parties.
@@ -40,7 +40,7 @@ impl PartyContext {
     fn frame(&self, round: u8, messages: Messages) -> Vec<Outgoing> {
         let Self { kind, session, me, .. } = *self;
         let frame = |(to, body): (PartyIndex, Zeroizing<Vec<u8>>)| {
-            let address = Address { kind, session, round, from: me, to };
+            let address = MessageAddress { kind, session, round, from: me, to };
             Outgoing { to, bytes: address.frame(&body) }
         };
         messages.0.into_iter().map(frame).collect()
@@ -179,7 +179,7 @@ impl<S> Machine<S> {
         } else {
             return Err(BadMessage::OutOfTurn);
         };
-        let body = wire::unframe(&Address { kind, session, round, from, to: me }, bytes)?;
+        let body = wire::unframe(&MessageAddress { kind, session, round, from, to: me }, bytes)?;
         if slot.insert(from, body).is_some() { Err(BadMessage::Duplicate) } else { Ok(()) }
     }
 }

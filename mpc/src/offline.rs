@@ -9,7 +9,7 @@ use crate::frost::{Ed25519, Taproot};
 use crate::machine::{Machine, Outgoing, PartyContext, Progress, Step};
 use crate::session::SessionId;
 use crate::share::{KeyShare, Secret};
-use crate::wire::Kind;
+use crate::wire::ProtocolKind;
 use rand_core::CryptoRng;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex, Scheme, SignerSet};
@@ -74,17 +74,17 @@ impl Offline {
         let ctx = |kind| PartyContext { kind, session, me, peers: signers.others(me).collect() };
         let (ctx, round, messages) = match share.secret() {
             Secret::Dkls(party) => {
-                let ctx = ctx(Kind::OfflineDkls);
+                let ctx = ctx(ProtocolKind::OfflineDkls);
                 let (round, messages) = dkls::start(&ctx, party)?;
                 (ctx, Round::DklsCommitments(round), messages)
             }
             Secret::Ed25519(secret) => {
-                let ctx = ctx(Kind::OfflineFrost);
+                let ctx = ctx(ProtocolKind::OfflineFrost);
                 let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
                 (ctx, Round::Ed25519Commitments(round), messages)
             }
             Secret::Taproot(secret) => {
-                let ctx = ctx(Kind::OfflineFrost);
+                let ctx = ctx(ProtocolKind::OfflineFrost);
                 let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
                 (ctx, Round::TaprootCommitments(round), messages)
             }
@@ -145,8 +145,9 @@ impl Offline {
 }
 
 impl Presignature {
-    /// The hash that votes bind to a digest (S-3.4). It covers the ECDSA nonce point R or FROST's commitment list, the signer set and the session ID. Every
-    /// signer computes it from its own state, so mismatched presignatures have different bindings.
+    /// The hash that votes bind to a digest (S-3.4). It covers the ECDSA nonce point R or FROST's commitment list, the
+    /// signer set and the session ID. Every signer computes it from its own state, so mismatched presignatures have
+    /// different bindings.
     pub fn binding(&self) -> Digest {
         self.binding
     }

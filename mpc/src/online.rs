@@ -112,7 +112,7 @@ impl Combiner {
 /// names the party whose partial does not verify, and the caller bans it.
 ///
 /// # Errors
-/// [`Misuse::NotAllOfS`] when partials are missing or too many; [`Fault::Violation`] for one that cannot be read;
+/// [`Misuse::MissingSigner`] when partials are missing or too many; [`Fault::Violation`] for one that cannot be read;
 /// [`Fault::Malicious`] for a FROST partial that does not verify; [`Fault::Mismatch`] where nobody can be blamed.
 pub fn combine(
     partials: &BTreeMap<PartyIndex, Vec<u8>>,
@@ -225,7 +225,7 @@ impl SignTask {
 
     fn combine(&self, partials: &BTreeMap<PartyIndex, Vec<u8>>, cached: &Cached) -> Result<Signature, Fault> {
         if !partials.keys().copied().eq(self.signers.iter()) {
-            return Err(Fault::caller(Misuse::NotAllOfS));
+            return Err(Fault::caller(Misuse::MissingSigner));
         }
         let signature = match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => dkls::combine(self, partials),

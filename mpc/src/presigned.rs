@@ -1,12 +1,14 @@
 //! Presignatures that are made before anybody asks for a signature.
 //!
-//! An attacker who knows the nonce point R before choosing the digest or path can forge ECDSA signatures (RUSTSEC-2025-0127). To
-//! prevent this, R is shifted by a value that nobody knows until that choice is made (Groth and Shoup, ePrint
+//! An attacker who knows the nonce point R before choosing the digest or path can forge ECDSA signatures
+//! (RUSTSEC-2025-0127). To prevent this, R is shifted by a value that nobody knows until that choice is made (Groth and
+//! Shoup, ePrint
 //! 2021/1330). Each member commits to a [`Seed`] with the presignature, and reveals it only after assigning the
 //! presignature to one request. One honest seed makes the shift unpredictable. The last member to reveal can abort,
 //! but cannot change its seed.
 //!
-//! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). FROST signers still commit to seeds and reveal them.
+//! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). FROST signers still
+//! commit to seeds and reveal them.
 
 use crate::batch::Presignatures;
 use crate::fault::{BadMessage, Fault, Misuse};
@@ -56,7 +58,8 @@ impl Presigned {
     /// Joins presignature i with this member's seed i, and with every signer's commitment i.
     ///
     /// # Errors
-    /// [`Misuse::Count`] unless every presignature has exactly one seed and a commitment from each signer, and this member's commitments match its seeds.
+    /// [`Misuse::Count`] unless every presignature has exactly one seed and a commitment from each signer, and this
+    /// member's commitments match its seeds.
     pub fn from_batch(
         presignatures: Presignatures,
         scheme: Scheme,
@@ -97,12 +100,12 @@ impl Presigned {
     /// Checks every signer's opening against its commitment, and returns the presignature that they re-randomise.
     ///
     /// # Errors
-    /// [`BadMessage::Opening`] of the first signer whose opening is wrong; [`Misuse::NotAllOfS`].
+    /// [`BadMessage::Opening`] of the first signer whose opening is wrong; [`Misuse::MissingSigner`].
     pub fn open(self, openings: &BTreeMap<PartyIndex, Opening>) -> Result<Presignatures, Fault> {
         let Self { mut presignature, scheme, commitments, .. } = self;
         let mut entropy = TaggedHash::new("tally/v1/openings");
         for (party, committed) in presignature.signers.iter().zip(commitments) {
-            let opening = openings.get(&party).ok_or(Fault::caller(Misuse::NotAllOfS))?;
+            let opening = openings.get(&party).ok_or(Fault::caller(Misuse::MissingSigner))?;
             if commitment(party, opening) != committed {
                 return Err(Fault::Violation {
                     culprit: party,
@@ -158,8 +161,8 @@ mod tests {
         use crate::offline::frost::{Commitment, Material};
         let per_signer =
             size_of::<(PartyIndex, Commitment<Ed25519>)>().max(size_of::<(PartyIndex, Commitment<Taproot>)>());
-        let own = size_of::<Presigned>() + size_of::<Material<Ed25519>>().max(size_of::<Material<Taproot>>());
+        let fixed_size = size_of::<Presigned>() + size_of::<Material<Ed25519>>().max(size_of::<Material<Taproot>>());
         // The seed and the public key are on the heap too.
-        assert!(own + 32 + 33 + 8 * (per_signer + size_of::<Digest>() + 1) <= 4_096);
+        assert!(fixed_size + 32 + 33 + 8 * (per_signer + size_of::<Digest>() + 1) <= 4_096);
     }
 }

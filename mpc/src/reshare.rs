@@ -2,10 +2,12 @@
 //! (`docs/adr/0021-one-protocol-for-new-shares.md`).
 //!
 //! Round 1 is verifiable secret redistribution (Desmedt and Jajodia 1997; Wong, Wang and Wing 2002), in `dealing`.
-//! In it, at least t old holders (the dealers) split their shares among the new holders. FROST needs only this round. DKLs23 continues with rounds 2 and 3 of key generation, which create new oblivious transfer (OT) state.
+//! In it, at least t old holders (the dealers) split their shares among the new holders. FROST needs only this round.
+//! DKLs23 continues with rounds 2 and 3 of key generation, which create new oblivious transfer (OT) state.
 //!
-//! No round checks that all holders received the same commitments from the dealers. Instead, the commitments are in the transcript, and the new shares count only when all holders
-//! have signed the same key record, which includes the transcript.
+//! No round checks that all holders received the same commitments from the dealers. Instead, the commitments are in the
+//! transcript, and the new shares count only when all holders have signed the same key record, which includes the
+//! transcript.
 
 mod dealing;
 
@@ -17,7 +19,7 @@ use crate::machine::{Machine, Messages, Outgoing, PartyContext, Progress, RoundM
 use crate::session::SessionId;
 use crate::share::KeyShare;
 use crate::sharing::read_secret;
-use crate::wire::Kind;
+use crate::wire::ProtocolKind;
 use dealing::{Dealing, NewShare};
 use frost_core::keys::KeyPackage;
 use rand_core::CryptoRng;
@@ -45,7 +47,7 @@ pub struct Reshare {
 
 /// The messages that a holder waits for.
 enum Round {
-    Dealings { own: Option<Dealing> },
+    Dealings { own_dealing: Option<Dealing> },
     DklsCommitments(dkls::Commitments, dkls::ExistingKey),
     DklsReveals(dkls::Reveals, dkls::ExistingKey),
 }
@@ -80,10 +82,14 @@ impl Reshare {
             (Some(share), Scheme::Ed25519) => dealing::deal::<Ed25519, R>(&plan, share, rng)?,
             (Some(share), Scheme::EcdsaSecp256k1 | Scheme::Taproot) => dealing::deal::<Taproot, R>(&plan, share, rng)?,
         };
-        let kind = if plan.from.scheme == Scheme::EcdsaSecp256k1 { Kind::ReshareDkls } else { Kind::ReshareFrost };
+        let kind = if plan.from.scheme == Scheme::EcdsaSecp256k1 {
+            ProtocolKind::ReshareDkls
+        } else {
+            ProtocolKind::ReshareFrost
+        };
         let ctx = PartyContext { kind, session, me, peers: plan.to.parties().filter(|party| *party != me).collect() };
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(dealings.remove(&to)))?;
-        let (machine, outgoing) = Machine::start(ctx, Round::Dealings { own: dealings.remove(&me) }, messages);
+        let (machine, outgoing) = Machine::start(ctx, Round::Dealings { own_dealing: dealings.remove(&me) }, messages);
         let leaving = plan.dealers.keys().copied().filter(|dealer| dealer.get() > plan.to.n()).collect();
         Ok((is_holder.then(|| Self { plan, machine: machine.with_send_only(leaving) }), outgoing))
     }
@@ -110,10 +116,15 @@ impl Round {
         bodies: &RoundMessages,
     ) -> Result<Step<Self, KeygenOutput>, Fault> {
         Ok(match (self, plan.from.scheme) {
-            (Self::Dealings { own }, Scheme::Ed25519) => Step::Done(frost_share::<Ed25519>(plan, ctx, own, bodies)?),
-            (Self::Dealings { own }, Scheme::Taproot) => Step::Done(frost_share::<Taproot>(plan, ctx, own, bodies)?),
-            (Self::Dealings { own }, Scheme::EcdsaSecp256k1) => {
-                let NewShare { share, public, commitments } = dealing::receive::<Taproot>(plan, ctx, own, bodies)?;
+            (Self::Dealings { own_dealing }, Scheme::Ed25519) => {
+                Step::Done(frost_share::<Ed25519>(plan, ctx, own_dealing, bodies)?)
+            }
+            (Self::Dealings { own_dealing }, Scheme::Taproot) => {
+                Step::Done(frost_share::<Taproot>(plan, ctx, own_dealing, bodies)?)
+            }
+            (Self::Dealings { own_dealing }, Scheme::EcdsaSecp256k1) => {
+                let NewShare { share, public, commitments } =
+                    dealing::receive::<Taproot>(plan, ctx, own_dealing, bodies)?;
                 let (state, messages) = dkls::start_with_share(ctx, plan.to, &share)?;
                 let key = dkls::ExistingKey { public, chain_code: plan.from.chain_code, commitments };
                 Step::Next(Self::DklsCommitments(state, key), messages)
@@ -130,10 +141,10 @@ impl Round {
 fn frost_share<C: Suite>(
     plan: &ResharePlan,
     ctx: &PartyContext,
-    own: Option<Dealing>,
+    own_dealing: Option<Dealing>,
     bodies: &RoundMessages,
 ) -> Result<KeygenOutput, Fault> {
-    let NewShare { share, public, commitments } = dealing::receive::<C>(plan, ctx, own, bodies)?;
+    let NewShare { share, public, commitments } = dealing::receive::<C>(plan, ctx, own_dealing, bodies)?;
     let (share, key) = (read_secret::<C>(share.expose())?, *frost::public_keys::<C>(&public)?.verifying_key());
     let package = KeyPackage::new(frost::identifier(ctx.me)?, *share, (*share).into(), key, u16::from(plan.to.t()));
     let share = KeyShare::new(ctx.me, public, C::wrap_secret(package))?;

@@ -35,7 +35,7 @@ pub(crate) fn point_bytes<C: Suite>(point: Element<C>) -> Option<Vec<u8>> {
 }
 
 /// The scalar times the generator.
-pub(crate) fn public<C: Suite>(scalar: &SigningShare<C>) -> Element<C> {
+pub(crate) fn times_generator<C: Suite>(scalar: &SigningShare<C>) -> Element<C> {
     C::Group::generator() * scalar.to_scalar()
 }
 
@@ -63,14 +63,14 @@ impl<C: Suite> Polynomial<C> {
         Self(std::iter::once(constant).chain(rest).collect())
     }
 
-    pub(crate) fn at(&self, party: PartyIndex) -> Result<SecretScalar<C>, Fault> {
+    pub(crate) fn evaluate_at(&self, party: PartyIndex) -> Result<SecretScalar<C>, Fault> {
         let x = identifier::<C>(party)?.to_scalar();
         Ok(secret(self.0.iter().rev().fold(Field::<C>::zero(), |sum, term| sum * x + term.to_scalar())))
     }
 
     /// Each coefficient times the generator.
     pub(crate) fn commitment(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        let points = self.0.iter().map(|coefficient| point_bytes::<C>(public(coefficient)));
+        let points = self.0.iter().map(|coefficient| point_bytes::<C>(times_generator(coefficient)));
         points.collect::<Option<_>>().ok_or(Fault::Bug { what: "a coefficient is zero" })
     }
 }

@@ -1,4 +1,5 @@
-//! The form of messages between parties: version, round, a 32-byte binding, then the body. The binding is a hash of the session, protocol, round, sender and receiver. All protocols use this format.
+//! The form of messages between parties: version, round, a 32-byte binding, then the body. The binding is a hash of the
+//! session, protocol, round, sender and receiver. All protocols use this format.
 
 use crate::fault::{BadMessage, Fault};
 use crate::session::SessionId;
@@ -19,7 +20,7 @@ const VERSION: u8 = 1;
 
 /// The protocol that a message belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ProtocolKind {
     KeygenDkls,
     KeygenFrost,
     OfflineDkls,
@@ -28,7 +29,7 @@ pub(crate) enum Kind {
     ReshareFrost,
 }
 
-impl Kind {
+impl ProtocolKind {
     /// Rounds in which messages are sent.
     pub(crate) fn rounds(self) -> u8 {
         match self {
@@ -66,15 +67,15 @@ impl Kind {
 
 /// The context that a message is bound to: `sid ‖ round ‖ from ‖ to` of S-3.19.
 #[derive(Clone, Copy)]
-pub(crate) struct Address {
-    pub(crate) kind: Kind,
+pub(crate) struct MessageAddress {
+    pub(crate) kind: ProtocolKind,
     pub(crate) session: SessionId,
     pub(crate) round: u8,
     pub(crate) from: PartyIndex,
     pub(crate) to: PartyIndex,
 }
 
-impl Address {
+impl MessageAddress {
     fn binding(&self) -> Digest {
         TaggedHash::new("tally/v1/message")
             .field(self.session.as_bytes())
@@ -95,7 +96,7 @@ impl Address {
 }
 
 /// Reads the round number, before anything else in the message is trusted.
-pub(crate) fn round_of(kind: Kind, bytes: &[u8]) -> Result<u8, BadMessage> {
+pub(crate) fn round_of(kind: ProtocolKind, bytes: &[u8]) -> Result<u8, BadMessage> {
     if bytes.len() > kind.message_max_bytes() {
         return Err(BadMessage::Oversized);
     }
@@ -112,7 +113,7 @@ pub(crate) fn same_round(messages: &[&[u8]]) -> bool {
 }
 
 /// The body of a message that is for exactly this address.
-pub(crate) fn unframe(address: &Address, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, BadMessage> {
+pub(crate) fn unframe(address: &MessageAddress, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, BadMessage> {
     let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or(BadMessage::Malformed)?;
     if header.ends_with(address.binding().as_bytes()) {
         Ok(Zeroizing::new(body.to_vec()))

@@ -1,4 +1,6 @@
-//! Converts amounts from an asset's smallest units (wei, cents) to whole units (ETH, EUR) for rules. An amount in whole units may have a fraction, as in 1.5 ETH. The conversion uses exact 256-bit arithmetic, and rounds up to the 4 places that Cedar's `decimal` has.
+//! Converts amounts from an asset's smallest units (wei, cents) to whole units (ETH, EUR) for rules. An amount in whole
+//! units may have a fraction, as in 1.5 ETH. The conversion uses exact 256-bit arithmetic, and rounds up to the 4
+//! places that Cedar's `decimal` has.
 
 use tally_domain::decimal;
 use tally_domain::facts::Amount;
@@ -26,7 +28,8 @@ pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
     format!("{whole}{part:0<4}").parse().ok()
 }
 
-/// The largest number that Cedar's `decimal` holds. It stands for an unlimited amount, such as that of an unlimited allowance.
+/// The largest number that Cedar's `decimal` holds. It stands for an unlimited amount, such as that of an unlimited
+/// allowance.
 pub(crate) const DECIMAL_MAX: &str = "922337203685477.5807";
 
 #[cfg(test)]

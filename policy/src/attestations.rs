@@ -71,7 +71,7 @@ pub(crate) struct VerifiedAttestations<'a>(
 );
 
 impl<'a> VerifiedAttestations<'a> {
-    pub(crate) fn at(bundle: &'a Bundle, attestations: Attestations<'_>, now: UnixMillis) -> Self {
+    pub(crate) fn verify_at(bundle: &'a Bundle, attestations: Attestations<'_>, now: UnixMillis) -> Self {
         let check = |(name, provider)| {
             let valid = |attestation: Attestation| match attestation.expires_at {
                 end if now >= end => Err(InvalidAttestation::Expired(end)),
@@ -120,7 +120,7 @@ impl<'a> VerifiedAttestations<'a> {
     }
 
     /// Returns one line of text for each valid attestation.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub(crate) fn summary_lines(&self) -> Vec<String> {
         let line = |(provider, attestation): &(&RiskProvider, Result<Attestation, _>)| {
             let attestation = attestation.as_ref().ok()?;
             let score = attestation.score.zip(provider.max_score).map(|(score, max)| format!("score {score} of {max}"));
@@ -189,9 +189,9 @@ pub enum UnjustifiedPermit {
 }
 
 impl Bundle {
-    /// Checks a logged decision to permit a request against the intent's attestations, and returns a line of text for each valid one. `rules`
-    /// holds the permitting rules, joined by `,`. The content is not decoded, so this finds only contradictions that
-    /// follow from the client, key and attestations.
+    /// Checks a logged decision to permit a request against the intent's attestations, and returns a line of text for
+    /// each valid one. `rules` holds the permitting rules, joined by `,`. The content is not decoded, so this finds
+    /// only contradictions that follow from the client, key and attestations.
     ///
     /// # Errors
     /// [`UnjustifiedPermit`].
@@ -204,7 +204,7 @@ impl Bundle {
         if self.risk_providers.is_empty() {
             return Ok(Vec::new());
         }
-        let verified = VerifiedAttestations::at(self, Attestations::FromIntent(intent), at);
+        let verified = VerifiedAttestations::verify_at(self, Attestations::FromIntent(intent), at);
         let request = |action: &str| {
             let (client, key) = (self.vocabulary.client(intent.client.as_str()), intent.key.as_str());
             let context = Context::from_pairs(verified.records()).ok()?;
@@ -218,7 +218,7 @@ impl Bundle {
                 return Err(unjustified);
             }
         }
-        Ok(verified.lines())
+        Ok(verified.summary_lines())
     }
 
     /// Looks for a contradiction of the permit, using a context that holds only attestations. A rule that reads another

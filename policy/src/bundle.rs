@@ -25,7 +25,7 @@ mod signed;
 pub(crate) mod vocabulary;
 mod warnings;
 
-pub(crate) use abi::{Kind, Value};
+pub(crate) use abi::{ArgType, Value};
 pub(crate) use address::{address_in, address_problem, any_address, has_bad_checksum, read_any as read_address};
 pub(crate) use assets::{Asset, AssetAmount, Assets};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
@@ -45,7 +45,7 @@ pub(crate) use warnings::Warnings;
 
 pub use admins::Admins;
 pub use console::{Console, EnrolledPasskey, Screen, UserAccess, View};
-pub use durations::format_duration as span_words;
+pub use durations::format_duration;
 pub use header::{
     BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
 };
@@ -154,7 +154,8 @@ impl Bundle {
         content::load(files, None)
     }
 
-    /// Removes the validity period, for testing the rules and not for real decisions. This allows a draft to be evaluated against requests from before its validity period.
+    /// Removes the validity period, for testing the rules and not for real decisions. This allows a draft to be
+    /// evaluated against requests from before its validity period.
     #[must_use]
     pub fn without_validity(mut self) -> Self {
         self.header.validity = None;
@@ -199,7 +200,7 @@ impl Bundle {
 
     /// The CAIP-2 chain that `networks.toml` binds a key to, if it names the key.
     pub fn network_of(&self, key: &KeyName) -> Option<&str> {
-        self.networks.get(key.as_str()).map(|own| own.chain.as_str())
+        self.networks.get(key.as_str()).map(|settings| settings.chain.as_str())
     }
 
     /// Whether the bundle has velocity limits. If so, a quorum certificate can need more votes than those of the
@@ -216,7 +217,7 @@ impl Bundle {
     /// How much of an asset an allowance lets the spender move, as the bundle counts it.
     pub(crate) fn allowance_amount(&self, chain: &str, allowance: &Allowance) -> Option<AssetAmount<'_>> {
         let resolved = self.assets.resolve_allowance(chain, allowance)?;
-        Some(if self.revokes(chain, allowance) {
+        Some(if self.revokes_nft_allowance(chain, allowance) {
             AssetAmount { amount: Amount::from(0), ..resolved }
         } else {
             resolved
@@ -225,7 +226,7 @@ impl Bundle {
 
     /// Whether this revokes the allowance for one NFT (ERC-721, `approve`: "The zero address indicates there is no
     /// approved address"). Edition 1 counts it as an allowance for the zero address.
-    pub(crate) fn revokes(&self, chain: &str, allowance: &Allowance) -> bool {
+    pub(crate) fn revokes_nft_allowance(&self, chain: &str, allowance: &Allowance) -> bool {
         self.edition() >= Edition::Two
             && allowance.spender == ZERO_ADDRESS
             && matches!(allowance.asset, AssetRef::Contract(_))

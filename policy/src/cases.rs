@@ -81,7 +81,7 @@ impl Case {
             CaseAction::Sign(facts) => PolicyAction::Sign(facts),
             CaseAction::CreateKey(KeyShape::Threshold(spec)) => PolicyAction::CreateKey(spec),
             CaseAction::CreateKey(KeyShape::Hsm(spec)) => PolicyAction::CreateHsmKey(spec),
-            CaseAction::RetireKey(end, key) => PolicyAction::RetireKey(*end, key),
+            CaseAction::RetireKey(retirement, key) => PolicyAction::RetireKey(*retirement, key),
             CaseAction::ChangeShares(facts) => PolicyAction::ChangeShares(facts),
         };
         let request = DecisionRequest {
@@ -99,7 +99,7 @@ impl Case {
             }
             sums
         });
-        let actual = Actual::of(&decision, charged);
+        let actual = Actual::from_decision(&decision, charged);
         let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.to_string());
         CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.to_string(), mismatch }
     }
@@ -114,7 +114,7 @@ struct Actual {
 }
 
 impl Actual {
-    fn of(decision: &Decision, charges: Option<BTreeMap<String, u128>>) -> Self {
+    fn from_decision(decision: &Decision, charges: Option<BTreeMap<String, u128>>) -> Self {
         let (verdict, rules, reason) = match decision {
             Decision::Permit { rule } => (PERMIT, vec![rule.clone()], None),
             Decision::NeedsApproval(needs) => {

@@ -168,11 +168,11 @@ fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<
 
 /// Returns the outflows of a Bitcoin or Solana transaction. A transaction that pays nobody counts as one request.
 fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>> {
-    let counted = |asset, units: u64| bundle.assets.resolve(spend.network.chain(), asset, u128::from(units).into());
+    let resolve = |asset, units: u64| bundle.assets.resolve(spend.network.chain(), asset, u128::from(units).into());
     let paid = spend.payouts.iter().map(|one| {
-        asset_activity("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to))
+        asset_activity("sign", resolve(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to))
     });
-    let fee = match counted(&AssetRef::Native, spend.fee) {
+    let fee = match resolve(&AssetRef::Native, spend.fee) {
         Some(AssetAmount { asset, amount, .. }) => Activity {
             action: "sign",
             outflow: Outflow::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount },
@@ -185,7 +185,8 @@ fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
-/// most once. This holds for spending a Bitcoin output, for an EIP-3009 payment authorization, and for an ERC-2612 or DAI permit message.
+/// most once. This holds for spending a Bitcoin output, for an EIP-3009 payment authorization, and for an ERC-2612 or
+/// DAI permit message.
 ///
 /// Returns `None` for a contract that the bundle does not list, because it may ignore the nonce. Also returns `None`
 /// for Solana (docs/adr/0024).
@@ -223,8 +224,8 @@ fn typed_data<'a>(bundle: &'a Bundle, typed: &'a TypedDataFacts) -> Vec<Activity
 }
 
 fn from_movement<'a>(bundle: &'a Bundle, chain: &str, m: &'a Movement) -> Activity<'a> {
-    let counted = bundle.assets.resolve(chain, &m.asset, m.amount);
-    asset_activity("sign", counted, &m.to, m.asset.contract().unwrap_or(&m.to))
+    let resolved = bundle.assets.resolve(chain, &m.asset, m.amount);
+    asset_activity("sign", resolved, &m.to, m.asset.contract().unwrap_or(&m.to))
 }
 
 fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Activity<'a>> {
@@ -243,11 +244,11 @@ fn from_allowance<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance)
 /// asset's contract.
 fn asset_activity<'a>(
     action: &'static str,
-    counted: Option<AssetAmount<'a>>,
+    resolved: Option<AssetAmount<'a>>,
     to: &'a str,
     contract: &'a str,
 ) -> Activity<'a> {
-    match counted {
+    match resolved {
         Some(AssetAmount { asset, amount, .. }) => {
             let outflow = Outflow::Asset { symbol: &asset.symbol, decimals: asset.decimals, amount, to };
             Activity { action, outflow }
@@ -269,7 +270,7 @@ fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activi
     let is_domain = matches!(request.action, PolicyAction::Token(_));
     let (named, other) = if is_domain { (&scope.domain, &scope.key) } else { (&scope.key, &scope.domain) };
     let in_scope = other.is_none()
-        && field_matches(named, request.subject())
+        && field_matches(named, request.resource_name())
         && field_matches(&scope.client, request.client.as_str())
         && field_matches(&scope.action, activity.action);
     in_scope
@@ -295,7 +296,8 @@ pub(crate) fn is_payee_of(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
 
 fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
     let entry = ListEntry::parse(to);
-    // Loading the bundle has checked that the list exists. If it is missing anyway, every payee counts as listed, so that the limit still holds.
+    // Loading the bundle has checked that the list exists. If it is missing anyway, every payee counts as listed, so
+    // that the limit still holds.
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 
@@ -307,15 +309,16 @@ fn charge_amount(limit: &Limit, activity: &Activity<'_>) -> Result<u128, OverLim
         (Cap::Amount { .. }, Outflow::Nothing | Outflow::Cards(_)) => Ok(0),
         (Cap::Amount { .. }, Outflow::Unknown { .. }) => Err(OverLimit::Unknown { limit: limit.id.clone() }),
         (
-            Cap::Amount { decimals: counted, .. },
+            Cap::Amount { decimals: limit_decimals, .. },
             Outflow::Asset { decimals, amount, .. } | Outflow::Fee { decimals, amount, .. },
-        ) => in_units(*amount, *decimals, counted).ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
+        ) => to_limit_units(*amount, *decimals, limit_decimals)
+            .ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
     }
 }
 
 /// Converts an amount to a limit's units, which have at least as many decimals. Returns `None` on overflow.
-fn in_units(amount: Amount, decimals: u8, counted: u8) -> Option<u128> {
-    amount.rescale(decimals, counted).filter(|units| *units == 0 || counted >= decimals)
+fn to_limit_units(amount: Amount, decimals: u8, limit_decimals: u8) -> Option<u128> {
+    amount.rescale(decimals, limit_decimals).filter(|units| *units == 0 || limit_decimals >= decimals)
 }
 
 /// Returns the names of the limit buckets that a request counts against.
@@ -345,8 +348,8 @@ fn bucket_key<'a>(
 ) -> Vec<(&'static str, &'a str)> {
     let value = |by: &GroupBy| match (by, &activity.outflow) {
         (GroupBy::Key, Outflow::Cards(_)) => "",
-        (GroupBy::Key, _) => request.subject(),
-        (GroupBy::Domain, Outflow::Cards(_)) => request.subject(),
+        (GroupBy::Key, _) => request.resource_name(),
+        (GroupBy::Domain, Outflow::Cards(_)) => request.resource_name(),
         (GroupBy::Client, _) => request.client.as_str(),
         (GroupBy::Action, _) => activity.action,
         (GroupBy::Asset, Outflow::Asset { symbol, .. } | Outflow::Fee { symbol, .. }) => symbol,

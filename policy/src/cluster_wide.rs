@@ -7,8 +7,9 @@ use cedar_policy::{ActionConstraint, Policy, ResourceConstraint};
 use std::collections::BTreeSet;
 
 impl Bundle {
-    /// Returns the ID and action of each `permit` rule that implicitly affects all tenants. The result is empty unless the roster has several tenants. A rule is reported if it names no
-    /// resource, not even `Key::"*"`, and does not read `context.freeze.scope`.
+    /// Returns the ID and action of each `permit` rule that implicitly affects all tenants. The result is empty unless
+    /// the roster has several tenants. A rule is reported if it names no resource, not even `Key::"*"`, and does not
+    /// read `context.freeze.scope`.
     pub fn cluster_wide_permits(&self) -> Vec<(&str, &'static str)> {
         let tenants: BTreeSet<_> = self.roster().clients.iter().map(|client| &client.tenant).collect();
         let permits = self.full_rules().iter().filter(|rule| tenants.len() > 1 && rule.effect == Effect::Permit);

@@ -42,8 +42,8 @@ pub enum Decision {
     },
     /// The request is denied.
     Deny(Denial),
-    /// The request is pending approval. Every requirement must be met, by collecting the approvals of any one of the rules that it lists. A request with several
-    /// movements or transfers can have several requirements.
+    /// The request is pending approval. Every requirement must be met, by collecting the approvals of any one of the
+    /// rules that it lists. A request with several movements or transfers can have several requirements.
     NeedsApproval(Vec<ApprovalRequirement>),
 }
 
@@ -59,7 +59,8 @@ pub struct Denial {
     pub action: Option<String>,
     /// Rules that forbid it.
     pub forbidden_by: Vec<String>,
-    /// Permits that are for this client, action and key, with the first condition that does not hold. Those that met the most conditions come first.
+    /// Permits that are for this client, action and key, with the first condition that does not hold. Those that met
+    /// the most conditions come first.
     pub near_misses: Vec<NearMiss>,
     /// Rules that could not be evaluated, or facts that rules cannot express.
     pub errors: Vec<String>,
@@ -133,8 +134,9 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
 }
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
-    let attestations = VerifiedAttestations::at(bundle, request.attestations, now);
-    let evaluator = Evaluator { bundle, client: request.client, key: request.subject(), approvals, attestations, now };
+    let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, now);
+    let evaluator =
+        Evaluator { bundle, client: request.client, key: request.resource_name(), approvals, attestations, now };
     if let PolicyAction::Sign(facts) = request.action
         && let Err(denied) = evaluator.check_network(facts)
     {
@@ -156,7 +158,9 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::Sign(Facts::TypedData(typed)) => evaluator.typed_data(typed),
         PolicyAction::CreateKey(spec) => evaluator.evaluate("create_key", spec_record(spec)),
         PolicyAction::CreateHsmKey(spec) => evaluator.evaluate("create_key", hsm_spec_record(spec)),
-        PolicyAction::RetireKey(end, key) => evaluator.evaluate(end.action().as_str(), key_record(&key.shape)),
+        PolicyAction::RetireKey(retirement, key) => {
+            evaluator.evaluate(retirement.action().as_str(), key_record(&key.shape))
+        }
         PolicyAction::ChangeShares(facts) => {
             evaluator.evaluate(facts.params.change.action().as_str(), records::shares_record(facts))
         }
@@ -197,7 +201,7 @@ impl Evaluator<'_> {
         let same_asset = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
         let counted = same_asset.filter_map(|other| self.bundle.assets.resolve(&tx.chain, &other.asset, other.amount));
         let exact = ExactFields::for_evm(counted.map(|counted| counted.amount), tx.movements.len(), tx.fee_max);
-        self.decide_movement(&tx.chain, &tx.method, in_units("fee", &tx.fee_max, native), movement, &exact)
+        self.decide_movement(&tx.chain, &tx.method, asset_decimal("fee", &tx.fee_max, native), movement, &exact)
     }
 
     /// Decides one movement, of a transaction or of typed data.
@@ -212,7 +216,7 @@ impl Evaluator<'_> {
         let Some(resolved) = self.bundle.assets.resolve(chain, &movement.asset, movement.amount) else {
             return self.opaque(&unknown_asset(chain, &movement.asset, &movement.to));
         };
-        let (amount, fee) = match (in_units("amount", &resolved.amount, resolved.asset), fee) {
+        let (amount, fee) = match (asset_decimal("amount", &resolved.amount, resolved.asset), fee) {
             (Ok(amount), Ok(fee)) => (amount, fee),
             (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
         };
@@ -274,8 +278,9 @@ impl Evaluator<'_> {
             return self.choose_permit(&result.decided_by);
         }
         // Do not blame a missing attestation if a forbid matches or a rule fails to evaluate.
-        let could_help = result.errors.is_empty() && (result.permitted || result.decided_by.is_empty());
-        let missing = unattested(Effect::Forbid).chain(unattested(Effect::Permit)).next().filter(|_| could_help);
+        let attestation_could_help = result.errors.is_empty() && (result.permitted || result.decided_by.is_empty());
+        let missing =
+            unattested(Effect::Forbid).chain(unattested(Effect::Permit)).next().filter(|_| attestation_could_help);
         let attestation = missing.and_then(|(rule, source)| self.attestations.missing(rule, source)).map(Box::new);
         let reason = if attestation.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
         let near = rules.near_misses(&result, &request, entities).into_iter().take(NEAR_MISSES_MAX);
@@ -361,7 +366,7 @@ fn asset_kind(asset: &AssetRef) -> &'static str {
     }
 }
 
-fn in_units(what: &str, amount: &Amount, asset: &Asset) -> Result<RestrictedExpression, String> {
+fn asset_decimal(what: &str, amount: &Amount, asset: &Asset) -> Result<RestrictedExpression, String> {
     decimal(what, amount, &asset.symbol, asset.decimals)
 }
 

@@ -24,7 +24,7 @@ mod static_match;
 pub use nodes::node_change;
 pub use protective_rights::RevokedRight;
 
-use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, span_words};
+use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, format_duration};
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
 use tally_domain::{ClientId, RiskProviderName};
@@ -69,7 +69,7 @@ pub struct Change {
 /// Returns all changes from `old` to `new`, file by file. Differences that affect no decision are ignored: comments,
 /// descriptions, order, test cases, version and validity.
 pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
-    let rights = ProtectiveRights::of(old, new);
+    let rights = ProtectiveRights::from_bundles(old, new);
     let mut all = rules::changes(old, new, &rights);
     all.extend(limits::changes(old, new));
     all.extend(lists::changes(old, new, &rights));
@@ -88,7 +88,8 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(people::admins(old.admins(), new.admins()));
     let (before, after) = (old.header().time_lock_ms, new.header().time_lock_ms);
     if before != after {
-        let description = format!("the time lock changes from {} to {}", span_words(before), span_words(after));
+        let description =
+            format!("the time lock changes from {} to {}", format_duration(before), format_duration(after));
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
     }
     if old.edition() != new.edition() {
@@ -111,8 +112,9 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let [before, after] =
             [old, new].map(|bundle| bundle.networks.get(key).map_or_else(unnamed, ToString::to_string));
         let description = format!("the network or network settings of key {key} have changed");
-        (before != after)
-            .then(|| Change::new(Direction::Permissive, NETWORKS, key, description).with(Some(before), Some(after)))
+        (before != after).then(|| {
+            Change::new(Direction::Permissive, NETWORKS, key, description).with_before_after(Some(before), Some(after))
+        })
     };
     keys.into_iter().filter_map(change).collect()
 }
@@ -138,7 +140,7 @@ fn risk_providers(old: &Bundle, new: &Bundle) -> Vec<Change> {
             RiskProviderName::as_str(name),
             format!("risk provider {name} {description}"),
         );
-        Some(change.with(before.map(ToString::to_string), after.map(ToString::to_string)))
+        Some(change.with_before_after(before.map(ToString::to_string), after.map(ToString::to_string)))
     };
     names.into_iter().filter_map(change).collect()
 }
@@ -152,8 +154,8 @@ pub fn is_restrictive(changes: &[Change]) -> bool {
 /// treated no roster or approver change as restrictive. Its audit logs record that classification and must still
 /// verify.
 pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
-    let known = |change: &Change| change.file != ROSTER && change.file != GROUPS;
-    changes.iter().all(|change| known(change) && change.base_direction == Direction::Restrictive)
+    let was_classified = |change: &Change| change.file != ROSTER && change.file != GROUPS;
+    changes.iter().all(|change| was_classified(change) && change.base_direction == Direction::Restrictive)
 }
 
 /// Whether the only time-locked changes are those that remove this client's freeze or veto rights. The client may not
@@ -190,7 +192,7 @@ impl Change {
         Self { removed_with: client, ..self }
     }
 
-    fn with(self, before: Option<String>, after: Option<String>) -> Self {
+    fn with_before_after(self, before: Option<String>, after: Option<String>) -> Self {
         Self { before, after, ..self }
     }
 

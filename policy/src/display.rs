@@ -48,8 +48,9 @@ impl Bundle {
 
     /// Returns the entries of all lists whose [`lookalike_key`] is in `lookalike_keys`.
     pub fn listed_lookalikes(&self, lookalike_keys: &BTreeSet<String>) -> Vec<Payee> {
-        let is_lookalike =
-            |entry: &&ListEntry| lookalike_key(entry.as_str()).is_some_and(|own| lookalike_keys.contains(&own));
+        let is_lookalike = |entry: &&ListEntry| {
+            lookalike_key(entry.as_str()).is_some_and(|entry_key| lookalike_keys.contains(&entry_key))
+        };
         self.lists.values().flatten().filter(is_lookalike).map(|entry| self.payee(entry)).collect()
     }
 

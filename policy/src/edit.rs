@@ -157,7 +157,8 @@ fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
     })
 }
 
-/// Removes each `[[kind]]` table that has this field name and value. Comment lines after a removed table are kept, because they describe the next table.
+/// Removes each `[[kind]]` table that has this field name and value. Comment lines after a removed table are kept,
+/// because they describe the next table.
 fn without_tables(text: &str, kind: &str, field: (&str, &str)) -> String {
     map_tables(text, kind, |block, fields| {
         let end = fields.values().map(|value| value.span().end).max().filter(|_| has(fields, field))?;

@@ -53,7 +53,7 @@ pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, Quorum,
     SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS,
-    VERSION_STEP_MAX, Validity, earlier_entry, read_roster, span_words, with_nodes, with_nodes_and_voting,
+    VERSION_STEP_MAX, Validity, earlier_entry, format_duration, read_roster, with_nodes, with_nodes_and_voting,
 };
 pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use cases::{Case, CaseReport, Threshold, untested_thresholds};

@@ -61,8 +61,9 @@ impl<'a> DecisionRequest<'a> {
         Self { client: &intent.client, key: &intent.key, action, attestations: Attestations::FromIntent(intent) }
     }
 
-    /// Returns the name of the key or token domain that rules and limits match against, or `*` for a cluster-wide action.
-    pub(crate) fn subject(&self) -> &'a str {
+    /// Returns the name of the key or token domain that rules and limits match against, or `*` for a cluster-wide
+    /// action.
+    pub(crate) fn resource_name(&self) -> &'a str {
         match self.action {
             PolicyAction::Freeze(Scope::All) | PolicyAction::Unfreeze(Scope::All) | PolicyAction::VetoPolicy(_) => {
                 EVERY_KEY

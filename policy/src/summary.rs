@@ -55,8 +55,8 @@ pub fn approval_text_with(
             let (scheme, home, purpose) = (spec.scheme, &spec.home, spec.purpose);
             format!("client {client} asks to create key {key}\n{scheme} in the HSM of {home} for {purpose}")
         }
-        PolicyAction::RetireKey(end, facts) => {
-            format!("client {client} asks to {} key {key}\n{facts}\n{}", end.as_str(), end.consequence())
+        PolicyAction::RetireKey(retirement, facts) => {
+            format!("client {client} asks to {} key {key}\n{facts}\n{}", retirement.as_str(), retirement.consequence())
         }
         PolicyAction::ChangeShares(facts) => {
             format!("client {client} asks to {} key {key}\n{facts}", facts.params.change.as_str())
@@ -96,7 +96,7 @@ pub fn approval_text_with(
     };
     if bundle.edition() >= Edition::Two {
         // Check at time zero, so that the text and its digest do not change when an attestation expires.
-        let attestations = VerifiedAttestations::at(bundle, request.attestations, UnixMillis(0)).lines();
+        let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, UnixMillis(0)).summary_lines();
         attestations.iter().for_each(|line| text.extend(["\n", line]));
         text.push_str(&client_text.lines());
     }
@@ -109,7 +109,8 @@ pub fn summary_digest(text: &str) -> Digest {
     TaggedHash::new("tally/v1/summary").field(text.as_bytes()).finish()
 }
 
-/// Describes the facts on one line. Amounts are exact, and in whole units (ETH rather than wei) if the bundle lists the asset.
+/// Describes the facts on one line. Amounts are exact, and in whole units (ETH rather than wei) if the bundle lists the
+/// asset.
 pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
     match facts {
         Facts::Transaction(tx) => transaction(bundle, tx),

@@ -88,7 +88,7 @@ fn bench(c: &mut Criterion) {
 
 fn leader(c: &mut Criterion, count: u32, ledger: &BucketLedger, charge: &Charge) {
     let by = claimant(count + 1);
-    let mut budget = FreeBudget::of(ledger, charge, NOW);
+    let mut budget = FreeBudget::from_ledger(ledger, charge, NOW);
     let budget_search = BudgetSearch::new(std::slice::from_ref(charge)).starting_in(Partition { index: 1, count: 3 });
     let mut rng = StdRng::seed_from_u64(1);
     c.bench_function(&format!("leader searches for budget/{count}"), |b| {
@@ -107,7 +107,7 @@ fn leader(c: &mut Criterion, count: u32, ledger: &BucketLedger, charge: &Charge)
         let voted: Vec<_> = ledger.voted().cloned().collect();
         b.iter_batched(
             || voted.clone(),
-            |voted| FreeBudget::of(&BucketLedger::new(UnixMillis(0), voted), charge, NOW),
+            |voted| FreeBudget::from_ledger(&BucketLedger::new(UnixMillis(0), voted), charge, NOW),
             BatchSize::PerIteration,
         );
     });

@@ -56,7 +56,7 @@ impl<'a> ApprovalQuery<'a> {
     }
 
     /// Any request, with the action that this node decoded from it.
-    pub fn of(verified: &'a VerifiedIntent, operation: &'a impl Operation) -> Self {
+    pub fn for_operation(verified: &'a VerifiedIntent, operation: &'a impl Operation) -> Self {
         Self { verified, action: operation.policy_action() }
     }
 
@@ -111,7 +111,8 @@ impl<'a> ApprovalQuery<'a> {
         let subject = self.subject(bundle);
         let mut previous: Option<ApproverName> = None;
         for envelope in verdicts {
-            let approval = check_approval(bundle, &subject, envelope, now).map_err(|void| void_refusal(&void))?;
+            let approval = check_approval(bundle, &subject, envelope, now)
+                .map_err(|invalid| invalid_approval_refusal(&invalid))?;
             if previous.is_some_and(|previous| previous >= approval.approver) {
                 return Err(Refusal::new(Reason::AlreadyApproved).with("person", approval.approver.as_str()));
             }
@@ -160,7 +161,8 @@ impl<'a> ApprovalQuery<'a> {
         now: UnixMillis,
     ) -> Result<Approval, Refusal> {
         let subject = self.subject(bundle);
-        let approval = check_approval(bundle, &subject, envelope, now).map_err(|void| void_refusal(&void))?;
+        let approval =
+            check_approval(bundle, &subject, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
         if contains_pan(Approval::reason(envelope).as_bytes()) {
             return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
         }
@@ -194,7 +196,8 @@ impl<'a> ApprovalQuery<'a> {
         }
     }
 
-    /// Returns the write batch that records the request as pending approval at this node. `owner` is the node that the client sent the request to.
+    /// Returns the write batch that records the request as pending approval at this node. `owner` is the node that the
+    /// client sent the request to.
     pub fn pending_batch(&self, bundle: &Bundle, owner: &NodeName, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         use prost::Message as _;
         let (intent, summary) = (self.verified.intent(), self.summary(bundle).digest);
@@ -241,7 +244,8 @@ pub fn verdict_batch(approval: &Approval, envelope: &Envelope, boot: &BootIdenti
     }
 }
 
-/// Adds a guard to a write batch, so that the store refuses it if an approver has rejected the request by then. Writes of votes and partial signatures need no guard, because the store checks them itself.
+/// Adds a guard to a write batch, so that the store refuses it if an approver has rejected the request by then. Writes
+/// of votes and partial signatures need no guard, because the store checks them itself.
 #[must_use]
 pub fn unless_rejected(mut batch: WriteBatch, intent: &Intent) -> WriteBatch {
     let (tenant, request) = (intent.tenant.clone(), intent.request_id);
@@ -285,7 +289,7 @@ pub fn new_approvals_batch(
     let mut batch = WriteBatch::default();
     for envelope in approvals.iter().filter(|e| !stored.contains(e)) {
         // The approvals were checked for the permit; this only reads them again.
-        let approval = Approval::read_checked(envelope).map_err(|_| Reason::Bug)?;
+        let approval = Approval::read_unverified(envelope).map_err(|_| Reason::Bug)?;
         let one = verdict_batch(&approval, envelope, boot, now);
         batch.writes.extend(one.writes);
         batch.log_entries.extend(one.log_entries);
@@ -293,9 +297,9 @@ pub fn new_approvals_batch(
     Ok(batch)
 }
 
-fn void_refusal(void: &InvalidApproval) -> Refusal {
+fn invalid_approval_refusal(invalid: &InvalidApproval) -> Refusal {
     let mismatch = |field: &str| Refusal::new(Reason::ApprovalMismatch).with("field", field);
-    let refusal = match void {
+    let refusal = match invalid {
         InvalidApproval::Bad(bad) => match bad {
             tally_domain::approval::BadApproval::NotCanonical => {
                 Refusal::new(Reason::Malformed).with("field", "approval")
@@ -311,5 +315,5 @@ fn void_refusal(void: &InvalidApproval) -> Refusal {
         InvalidApproval::OtherSummary => mismatch("summary_digest"),
         InvalidApproval::Expired | InvalidApproval::TooLong => Reason::ApprovalExpired.into(),
     };
-    refusal.with("detail", void.to_string())
+    refusal.with("detail", invalid.to_string())
 }

@@ -57,7 +57,7 @@ impl BootIdentity {
 
     /// Identifies this start, in the form that peers store.
     pub fn start(&self) -> Start {
-        Start::of_key(self.incarnation, &self.key.verifying_key())
+        Start::from_boot_key(self.incarnation, &self.key.verifying_key())
     }
 
     /// The boot key's certificate.

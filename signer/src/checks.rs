@@ -2,7 +2,8 @@
 //!
 //! The outcome of an oblivious transfer (OT) check of threshold ECDSA depends on a secret that lasts for the key's
 //! epoch. A failed check bans the peer, but a node that goes down before the ban is stored forgets it. So a session
-//! writes a *pending-check marker* to disk before its first check. When the node starts, it counts leftover markers as an
+//! writes a *pending-check marker* to disk before its first check. When the node starts, it counts leftover markers as
+//! an
 //! *interruption*. After [`INTERRUPTIONS_MAX`] interruptions, the peer is *blocked* for the key until the key has new shares.
 
 use crate::host::Host;
@@ -34,8 +35,8 @@ pub fn check_not_blocked(host: &impl Host, record: &KeyRecord, peer: &NodeName) 
     if has_ot_checks(record.scheme) { host.check_not_blocked(record, peer) } else { Ok(()) }
 }
 
-/// Returns the write of a session's pending-check marker, if the key's scheme has OT checks. It must be durable before the session
-/// runs.
+/// Returns the write of a session's pending-check marker, if the key's scheme has OT checks. It must be durable before
+/// the session runs.
 pub(crate) fn mark_check_pending<H: Host>(
     host: &H,
     inbox: &mut H::Inbox,

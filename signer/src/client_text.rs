@@ -11,8 +11,8 @@ const IS_TEXT: &str = "message.text";
 /// Returns the client-supplied text as shown to approvers.
 pub(crate) fn client_text(edition: Edition, intent: &Intent) -> ClientText<'_> {
     let message = message(intent);
-    let no_text = message.and_then(|message| not_readable(edition, message)).map(|why| why.to_string());
-    ClientText { message, why_not_text: no_text, note: &intent.note }
+    let unreadable_reason = message.and_then(|message| not_readable(edition, message)).map(|why| why.to_string());
+    ClientText { message, why_not_text: unreadable_reason, note: &intent.note }
 }
 
 fn message(intent: &Intent) -> Option<&[u8]> {
@@ -26,6 +26,6 @@ pub(crate) fn explain_denial(decision: Decision, bundle: &Bundle, intent: &Inten
     let requires_text = forbids.any(|rule| rule.text.contains(IS_TEXT))
         || denied.near_misses.iter().any(|miss| miss.condition.contains(IS_TEXT));
     let why = message(intent).filter(|_| requires_text).and_then(|message| not_readable(bundle.edition(), message));
-    let no_text = why.map(|why| format!("the message is not readable text: {why}; {}", why.advice()));
-    Decision::Deny(Denial { why_not_text: no_text, ..denied })
+    let unreadable_reason = why.map(|why| format!("the message is not readable text: {why}; {}", why.advice()));
+    Decision::Deny(Denial { why_not_text: unreadable_reason, ..denied })
 }

@@ -4,7 +4,8 @@ use tally_domain::reason::Cause;
 use tally_domain::{Reason, Refusal};
 use tally_policy::{ApprovalRequirement, Decision, NEAR_MISSES_MAX};
 
-/// Lists the missing approvals. A requirement may be met in several ways (its `paths`), and only the way that lacks the fewest approvals is listed.
+/// Lists the missing approvals. A requirement may be met in several ways (its `paths`), and only the way that lacks the
+/// fewest approvals is listed.
 fn approvals_required(needs: &[ApprovalRequirement]) -> Refusal {
     let paths = needs.iter().filter_map(|need| need.paths.first()).take(NEAR_MISSES_MAX);
     paths.enumerate().fold(Refusal::new(Reason::ApprovalsRequired), |refusal, (i, path)| {

@@ -44,9 +44,9 @@ pub struct Reply {
     pub partial: Vec<u8>,
 }
 
-/// Whether a request is eligible for direct signing. No velocity limit may apply to it, because voting before the member agrees
-/// would reserve budget for a request that may be refused. It must have no approvals, because those are written before
-/// a vote. It must have two signers, because a third would need the second one's vote.
+/// Whether a request is eligible for direct signing. No velocity limit may apply to it, because voting before the
+/// member agrees would reserve budget for a request that may be refused. It must have no approvals, because those are
+/// written before a vote. It must have two signers, because a third would need the second one's vote.
 pub(crate) fn is_eligible(permit: &Permit) -> bool {
     let subject = permit.subject();
     concerns_only_signers(permit) && subject.jobs().count() == 1 && subject.record().threshold.t() == 2
@@ -66,10 +66,10 @@ pub(crate) struct DirectVote {
 
 impl DirectVote {
     /// Creates the vote. Also returns the write batch that must be durable before the [`DirectVote::offer`] is sent.
-    pub(crate) fn new(start: &SignInputs, presigned: Presigned, now: UnixMillis) -> (Self, WriteBatch) {
+    pub(crate) fn new(inputs: &SignInputs, presigned: Presigned, now: UnixMillis) -> (Self, WriteBatch) {
         let binding = presigned.binding();
         let OwnVote { body, signed_vote: message, batch } =
-            OwnVote::new(start, binding, context_digest(start, Some(binding)), true, now);
+            OwnVote::new(inputs, binding, context_digest(inputs, Some(binding)), true, now);
         (Self { presigned, body, vote: message }, batch)
     }
 
@@ -85,13 +85,13 @@ impl DirectVote {
     /// node's partial signature.
     pub(crate) fn partial(
         self,
-        start: &SignInputs,
+        inputs: &SignInputs,
         peer_offer: Offer,
         now: UnixMillis,
     ) -> Result<UnreleasedPartial, SessionError> {
-        let (party, peer) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
-        let roster = start.bundle.roster();
-        let mut ballot = Ballot::open(self.body, start.boot.node.clone(), self.vote, Quorum::of(roster));
+        let (party, peer) = inputs.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
+        let roster = inputs.bundle.roster();
+        let mut ballot = Ballot::open(self.body, inputs.boot.node.clone(), self.vote, Quorum::for_roster(roster));
         ballot.add(peer, peer_offer.vote, roster).map_err(|bad| match bad {
             // The nodes have not compared decisions yet. Near a full hour, two honest clocks may select different
             // rules.
@@ -99,9 +99,9 @@ impl DirectVote {
             bad => SessionError::Violation { from: peer.clone(), stage: STAGE, what: bad.to_string() },
         })?;
         let certified = ballot.close(now).map_err(ballot_error)?;
-        let openings = BTreeMap::from([(start.members.me(), self.presigned.opening()), (party, peer_offer.opening)]);
+        let openings = BTreeMap::from([(inputs.members.me(), self.presigned.opening()), (party, peer_offer.opening)]);
         let presignatures = self.presigned.open(&openings).map_err(SessionError::Fault)?;
-        release::compute(certified, presignatures, &start.share, start.reserved.permit().subject())
+        release::compute(certified, presignatures, &inputs.share, inputs.reserved.permit().subject())
             .map_err(SessionError::Fault)
     }
 }

@@ -78,7 +78,7 @@ pub fn evaluate(
     if client.tenant != intent.tenant {
         return Err(Reason::Acl.into());
     }
-    let owns = key.tenant() == Some(&intent.tenant);
+    let tenant_owns_key = key.tenant() == Some(&intent.tenant);
     let evaluate_as = |action| Ok(Some(evaluate_action(intent, key, approval_input, bundle, now, action)));
     match intent.action {
         Action::Sign => evaluate_as(PolicyAction::Sign(&decode_payload(bundle.edition(), intent, key)?.facts)),
@@ -93,12 +93,12 @@ pub fn evaluate(
         },
         Action::Freeze => {
             let scope = FreezeSpec::from_bytes(&intent.content)?.scope;
-            check_scope_owner(intent, &scope, owns)?;
+            check_scope_owner(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Freeze(&scope))
         }
         Action::Unfreeze => {
             let scope = UnfreezeSpec::from_bytes(&intent.content)?.scope;
-            check_scope_owner(intent, &scope, owns)?;
+            check_scope_owner(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Unfreeze(&scope))
         }
         Action::RetireKey | Action::DestroyKey => evaluate_as(RetirementRequest::read(intent, key)?.policy_action()),
@@ -127,7 +127,7 @@ pub fn evaluate(
         | Action::DeleteToken
         | Action::TokenizeMany
         | Action::RevealMany => {
-            if !owns || !key.is_domain() {
+            if !tenant_owns_key || !key.is_domain() {
                 return Err(Reason::DomainNotFound.into());
             }
             let call = TokenCall::from_bytes(&intent.content)?;
@@ -172,9 +172,9 @@ fn evaluate_action(
 }
 
 /// Refuses to freeze another tenant's key, as if it did not exist.
-fn check_scope_owner(intent: &Intent, scope: &Scope, owns: bool) -> Result<(), Refusal> {
+fn check_scope_owner(intent: &Intent, scope: &Scope, tenant_owns_key: bool) -> Result<(), Refusal> {
     match scope.key() {
-        Some(key) if !owns || *key != intent.key => Err(Reason::KeyNotFound.into()),
+        Some(key) if !tenant_owns_key || *key != intent.key => Err(Reason::KeyNotFound.into()),
         Some(_) | None => Ok(()),
     }
 }
@@ -198,12 +198,12 @@ fn count_verdicts(
     let subject = ApprovalSubject { tenant, request_id: *request_id, client, intent_digest, summary_digest };
     let (mut valid, mut verdicts) = (Vec::new(), Vec::new());
     for envelope in envelopes {
-        let Ok(approval) = Approval::read_checked(envelope) else { continue };
-        let void = check_approval(bundle, &subject, envelope, now).err();
-        if void.is_none() && valid.len() < APPROVALS_MAX {
+        let Ok(approval) = Approval::read_unverified(envelope) else { continue };
+        let why_invalid = check_approval(bundle, &subject, envelope, now).err();
+        if why_invalid.is_none() && valid.len() < APPROVALS_MAX {
             valid.push(envelope.clone());
         }
-        verdicts.push((approval, void));
+        verdicts.push((approval, why_invalid));
     }
     (Approvals::collect(bundle, &subject, &valid, now), verdicts)
 }

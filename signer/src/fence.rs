@@ -1,7 +1,8 @@
 //! Fencing of nodes that were restored from an older copy of their state. Such a node has lost votes and could cast
-//! conflicting ones. Peers store the state that a node has reported and signed, and fence it if a heartbeat lacks some of that state.
-//! They also return the node's own signatures to it, and it stops if one covers state that it lacks. A node never stops
-//! on a peer's assertion alone (S-3.5, S-3.6). In this module, a *start* is one run of a node, identified by its incarnation number and boot key.
+//! conflicting ones. Peers store the state that a node has reported and signed, and fence it if a heartbeat lacks some
+//! of that state. They also return the node's own signatures to it, and it stops if one covers state that it lacks. A
+//! node never stops on a peer's assertion alone (S-3.5, S-3.6). In this module, a *start* is one run of a node,
+//! identified by its incarnation number and boot key.
 
 use std::fmt;
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -36,7 +37,8 @@ pub struct PeerRecord {
     /// Its last starts, oldest first, at most [`STARTS_MAX`].
     #[prost(message, repeated, tag = "2")]
     pub starts: Vec<StartBody>,
-    /// The encoded [`Acceptance`] with which this node's operator readmitted the peer despite its lost state. It is stored until the peer has logged it.
+    /// The encoded [`Acceptance`] with which this node's operator readmitted the peer despite its lost state. It is
+    /// stored until the peer has logged it.
     #[prost(bytes = "vec", tag = "3")]
     pub pending_acceptance: Vec<u8>,
     /// Digest of the last acceptance of this node by the peer's operator, which is in this node's log.
@@ -45,7 +47,7 @@ pub struct PeerRecord {
     /// The peer has presented this node's own signature over state that this node lacks, and the peer's operator has
     /// not accepted the loss.
     #[prost(bool, tag = "5")]
-    pub ahead: bool,
+    pub has_seen_lost_state: bool,
     /// The peer's operator has accepted this node since the node last detected a rollback.
     #[prost(bool, tag = "6")]
     pub has_accepted: bool,
@@ -114,24 +116,26 @@ impl fmt::Display for LostState {
     }
 }
 
-/// Finds state that a node has signed but no longer has. Read `current` after receiving `signed`, because all state is on
-/// disk before it is signed.
-pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Option<LostState> {
-    let other = |cert: &&BootCert| cert.incarnation >= own.start.incarnation && Start::of(cert) != own.start;
-    if let Some(cert) = signed.starts.iter().find(other) {
+/// Finds state that a node has signed but no longer has. Read `current` after receiving `signed`, because all state is
+/// on disk before it is signed.
+pub fn find_lost_state(signed: &VerifiedSignatures, current: &CurrentState) -> Option<LostState> {
+    let conflicts = |cert: &&BootCert| {
+        cert.incarnation >= current.start.incarnation && Start::from_boot_cert(cert) != current.start
+    };
+    if let Some(cert) = signed.starts.iter().find(conflicts) {
         return Some(LostState::Start(cert.incarnation));
     }
     if let Some((_, entry)) = &signed.entry {
-        if entry.index >= own.size {
+        if entry.index >= current.size {
             return Some(LostState::Entries(entry.index + 1));
         }
-        if own.entry != Some(entry.hash) {
+        if current.entry != Some(entry.hash) {
             return Some(LostState::Entry(entry.index));
         }
     }
     match &signed.log {
-        Some(log) if log.size > own.size => Some(LostState::Entries(log.size)),
-        Some(log) if own.root != Some(log.root) => Some(LostState::Log(log.size)),
+        Some(log) if log.size > current.size => Some(LostState::Entries(log.size)),
+        Some(log) if current.root != Some(log.root) => Some(LostState::Log(log.size)),
         _ => None,
     }
 }
@@ -211,12 +215,14 @@ impl PeerRecord {
         heartbeat: &HeartbeatContent<'_>,
     ) -> HeartbeatVerdict {
         let HeartbeatContent { cert, earlier, log, proof } = heartbeat;
-        let other = |start: &Start| self.start(start.incarnation).is_some_and(|known| known != *start);
-        if earlier.iter().any(other) {
+        let conflicts = |start: &Start| self.start(start.incarnation).is_some_and(|recorded| recorded != *start);
+        if earlier.iter().any(conflicts) {
             return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
         }
         match self.start(cert.incarnation) {
-            Some(known) if known != Start::of(cert) => return HeartbeatVerdict::Fence(FenceReason::Cloned),
+            Some(recorded) if recorded != Start::from_boot_cert(cert) => {
+                return HeartbeatVerdict::Fence(FenceReason::Cloned);
+            }
             Some(_) if last.is_some_and(|last| cert.incarnation < last) => return HeartbeatVerdict::Late,
             None if last.is_some_and(|last| cert.incarnation < last) => {
                 return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
@@ -225,8 +231,8 @@ impl PeerRecord {
         }
         // Within one start, a vote may overtake a heartbeat that was signed before it.
         let entry = self.signed.entry.as_ref().and_then(|entry| LastLogEntry::verify(entry, roster).ok());
-        let covers_last_entry =
-            entry.is_none_or(|(of, entry)| of.incarnation >= cert.incarnation || log.size > entry.index);
+        let covers_last_entry = entry
+            .is_none_or(|(entry_cert, entry)| entry_cert.incarnation >= cert.incarnation || log.size > entry.index);
         let Some(head) = head else {
             return if covers_last_entry {
                 HeartbeatVerdict::Consistent
@@ -275,12 +281,13 @@ impl PeerRecord {
                 .iter()
                 .filter(|start| start.incarnation < cert.incarnation)
                 .for_each(|start| self.record_start(*start));
-            self.record_start(Start::of(cert));
+            self.record_start(Start::from_boot_cert(cert));
             self.signed.boot_certs = vec![envelope.clone()];
         }
     }
 
-    /// Records the certificate of a start that conflicts with the last one. The certificate is sent to both copies of the peer, so that each can detect the other.
+    /// Records the certificate of a start that conflicts with the last one. The certificate is sent to both copies of
+    /// the peer, so that each can detect the other.
     pub fn record_conflicting_start(&mut self, envelope: &Envelope) {
         self.signed.boot_certs.truncate(1);
         if !self.signed.boot_certs.contains(envelope) {
@@ -301,14 +308,14 @@ impl PeerRecord {
     }
 }
 
-/// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen state that the node has lost. It
-/// also may if the node and the peers whose operators have accepted it form a majority. The other peers still refuse it
-/// until their operators accept it too.
+/// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen state that the node
+/// has lost. It also may if the node and the peers whose operators have accepted it form a majority. The other peers
+/// still refuse it until their operators accept it too.
 pub fn may_resume<'a>(peers: impl Iterator<Item = &'a PeerRecord>, nodes: usize) -> bool {
-    let (mut ahead, mut agree) = (0, 0);
+    let (mut saw_lost_state, mut accepted) = (0, 0);
     for peer in peers {
-        ahead += usize::from(peer.ahead);
-        agree += usize::from(peer.has_accepted);
+        saw_lost_state += usize::from(peer.has_seen_lost_state);
+        accepted += usize::from(peer.has_accepted);
     }
-    ahead == 0 || agree > 0 && 2 * (agree + 1) > nodes
+    saw_lost_state == 0 || accepted > 0 && 2 * (accepted + 1) > nodes
 }

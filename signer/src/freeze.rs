@@ -1,8 +1,8 @@
 //! Freezing and unfreezing keys. A single node can impose a freeze that its policy permits. Lifting a freeze takes a
 //! majority of nodes, each of which decides independently.
 //!
-//! A freeze takes effect as soon as it is durable, even for running sessions. Every write of a vote, a partial signature or a new result checks
-//! for freezes in its own write batch ([`unless_frozen`]).
+//! A freeze takes effect as soon as it is durable, even for running sessions. Every write of a vote, a partial
+//! signature or a new result checks for freezes in its own write batch ([`unless_frozen`]).
 
 pub use crate::freeze_ledger::{Freezes, SignedFreeze};
 

@@ -14,7 +14,7 @@ use tally_ports::store::{FreezeWrite, Write, WriteBatch};
 /// keys are tracked here too.
 #[derive(Debug, Clone, Default)]
 pub struct Freezes {
-    known: BTreeMap<FreezeName, FreezeEntry>,
+    by_name: BTreeMap<FreezeName, FreezeEntry>,
     retired: BTreeSet<KeyName>,
 }
 
@@ -68,17 +68,17 @@ impl Freezes {
 
     /// Whether this node knows the freeze, in force or lifted.
     pub fn contains(&self, name: &FreezeName) -> bool {
-        self.known.contains_key(name)
+        self.by_name.contains_key(name)
     }
 
     /// Whether the freeze has been lifted.
     pub fn is_lifted(&self, name: &FreezeName) -> bool {
-        matches!(self.known.get(name), Some(FreezeEntry::Lifted))
+        matches!(self.by_name.get(name), Some(FreezeEntry::Lifted))
     }
 
     /// The scope of the freeze, while it is in force.
     pub fn scope(&self, name: &FreezeName) -> Option<&Scope> {
-        match self.known.get(name)? {
+        match self.by_name.get(name)? {
             FreezeEntry::InForce(frozen) => Some(&frozen.freeze.scope),
             FreezeEntry::Lifted => None,
         }
@@ -86,22 +86,26 @@ impl Freezes {
 
     /// Returns the active freezes, ordered by imposing node and ID.
     pub fn in_force(&self) -> impl Iterator<Item = &SignedFreeze> {
-        self.known.values().filter_map(|known| match known {
+        self.by_name.values().filter_map(|entry| match entry {
             FreezeEntry::InForce(frozen) => Some(&**frozen),
             FreezeEntry::Lifted => None,
         })
     }
 
     /// Refuses another freeze from a node that has too many active ones. Key freezes and cluster freezes have separate
-    /// quotas, so the cluster can still be frozen when the key quota is used up. `former` says that the freeze comes from a machine that has since been replaced. Such freezes are also counted separately, so that an old identity key cannot exhaust the current machine's quota.
+    /// quotas, so the cluster can still be frozen when the key quota is used up. `former` says that the freeze comes
+    /// from a machine that has since been replaced. Such freezes are also counted separately, so that an old identity
+    /// key cannot exhaust the current machine's quota.
     ///
     /// # Errors
     /// `OVERLOADED`.
     pub fn check_quota(&self, by: &NodeName, scope: &Scope, roster: &Roster, former: bool) -> Result<(), Refusal> {
-        let same = |frozen: &&SignedFreeze| {
-            frozen.by == *by && frozen.freeze.scope.as_str() == scope.as_str() && frozen.is_former(roster) == former
+        let in_same_quota = |frozen: &&SignedFreeze| {
+            frozen.by == *by
+                && frozen.freeze.scope.as_str() == scope.as_str()
+                && frozen.is_from_former_machine(roster) == former
         };
-        if self.in_force().filter(same).count() < IN_FORCE_MAX {
+        if self.in_force().filter(in_same_quota).count() < IN_FORCE_MAX {
             return Ok(());
         }
         let detail =
@@ -111,7 +115,7 @@ impl Freezes {
 
     /// Notes a freeze, after it is durable. A known freeze keeps its state.
     pub fn note(&mut self, frozen: SignedFreeze) {
-        self.known.entry(frozen.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(frozen)));
+        self.by_name.entry(frozen.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(frozen)));
     }
 
     /// Notes the freezes that a majority has lifted, after that is durable.
@@ -121,7 +125,7 @@ impl Freezes {
 
     /// Notes that one freeze is lifted.
     pub fn note_lifted(&mut self, name: FreezeName) {
-        self.known.insert(name, FreezeEntry::Lifted);
+        self.by_name.insert(name, FreezeEntry::Lifted);
     }
 }
 
@@ -138,7 +142,7 @@ pub struct SignedFreeze {
 
 impl SignedFreeze {
     /// Whether the machine that imposed the freeze is no longer a member of the cluster.
-    pub fn is_former(&self, roster: &Roster) -> bool {
+    pub fn is_from_former_machine(&self, roster: &Roster) -> bool {
         self.message.boot_cert.as_ref().is_some_and(|cert| BootCert::verify(cert, roster).is_err())
     }
 

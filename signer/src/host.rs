@@ -1,6 +1,6 @@
 //! The interface between the logic in [`lead`](crate::lead) and [`member`](crate::member) and the node that runs it.
-//! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with a simulated network, a simulated disk and seeded randomness
-//! (`docs/adr/0018-leader-and-member-over-a-port.md`).
+//! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with a simulated network, a simulated disk and
+//! seeded randomness (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
 use crate::boot::BootIdentity;
 use crate::freeze_ledger::Freezes;

@@ -96,7 +96,7 @@ impl Operation for RequestedKey {
 impl ClearedPermit<RequestedKey> {
     /// The HSM object ID for the new signing key.
     pub fn object(&self) -> ObjectId {
-        ObjectId::of(&self.intent().key, &self.intent().request_id)
+        ObjectId::derive(&self.intent().key, &self.intent().request_id)
     }
 
     /// Builds the record of the key that the HSM generated.
@@ -123,23 +123,26 @@ impl ClearedPermit<RequestedKey> {
 /// # Errors
 /// `MALFORMED`, `PARAMETER_RANGE`, `KEY_PURPOSE`.
 pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, Refusal> {
-    let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
+    let range_error = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
     let params = || intent.order(intent.action);
     let requested_key = match intent.action {
         Action::CreateHsmKey => RequestedKey::Signing(
             HsmKeySpec::from_bytes(params()?)
-                .map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
+                .map_err(|e| range_error(format!("the HSM key specification is invalid: {e}")))?,
         ),
         Action::CreateKek => match KekSpec::from_bytes(params()?) {
             Ok(KekSpec::Create { home }) => RequestedKey::Kek { home },
             Ok(KekSpec::Change(_)) => return Err(Refusal::malformed("content")),
-            Err(e) => return Err(range(format!("the KEK specification is invalid: {e}"))),
+            Err(e) => return Err(range_error(format!("the KEK specification is invalid: {e}"))),
         },
         Action::CreateDomain => RequestedKey::TokenDomain(checked_spec(intent)?),
         _ => return Err(Refusal::malformed("action")),
     };
     if roster.node(requested_key.home()).is_none() {
-        return Err(range(format!("the roster has no node `{}` to be the key's home node", requested_key.home())));
+        return Err(range_error(format!(
+            "the roster has no node `{}` to be the key's home node",
+            requested_key.home()
+        )));
     }
     if requested_key.purpose() != intent.purpose {
         return Err(Reason::KeyPurpose.into());
@@ -149,12 +152,12 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
 
 /// Reads and checks the specification of a token domain: it must name the intent's own tenant and key.
 fn checked_spec(intent: &Intent) -> Result<Checked, Refusal> {
-    let range = |e: BadSpec| Refusal::new(Reason::ParameterRange).with("detail", e.to_string());
-    let spec = DomainSpec::from_bytes(intent.order(Action::CreateDomain)?).map_err(range)?;
+    let range_error = |e: BadSpec| Refusal::new(Reason::ParameterRange).with("detail", e.to_string());
+    let spec = DomainSpec::from_bytes(intent.order(Action::CreateDomain)?).map_err(range_error)?;
     if spec.domain.tenant != intent.tenant || spec.domain.name.as_str() != intent.key.as_str() {
         return Err(Refusal::new(Reason::Malformed).with("field", "content"));
     }
-    spec.check().map_err(range)
+    spec.check().map_err(range_error)
 }
 
 /// Decides whether this node makes a key in its HSM; `name_conflict` as for [`crate::admit::admit_create`].

@@ -76,8 +76,9 @@ impl VerifiedIntent {
     }
 }
 
-/// Checks size, client, cluster, tenant and signature, and accepts only the canonical encoding of the intent. Every node keeps and logs the
-/// intent's plain text, so an intent with a card number in it is refused before anything is written.
+/// Checks size, client, cluster, tenant and signature, and accepts only the canonical encoding of the intent. Every
+/// node keeps and logs the intent's plain text, so an intent with a card number in it is refused before anything is
+/// written.
 ///
 /// # Errors
 /// `OVERSIZED`, `MALFORMED`, `UNKNOWN_CLIENT`, `INTENT_SIGNATURE`, `ACL`, `CARD_IN_TEXT`.

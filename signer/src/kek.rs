@@ -44,8 +44,8 @@ impl<'a> KekView<'a> {
         found.ok_or_else(|| Refusal::new(Reason::KekVersionUnknown).with("version", number.to_string()))
     }
 
-    /// Checks that an intent comes from the KEK's tenant, is for this KEK at its home node, and is valid now. Every call to
-    /// a KEK begins with this.
+    /// Checks that an intent comes from the KEK's tenant, is for this KEK at its home node, and is valid now. Every
+    /// call to a KEK begins with this.
     pub(crate) fn check(
         &self,
         intent: &Intent,
@@ -112,11 +112,12 @@ pub enum KekPlan {
 
 impl ClearedPermit<PlannedKekChange> {
     /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the KEK is
-    /// frozen by commit time. `version` is the version after the change. For a new version, `standby_copy` is its key material encrypted for the node's standby HSM, if there is one.
+    /// frozen by commit time. `version` is the version after the change. For a new version, `standby_copy` is its key
+    /// material encrypted for the node's standby HSM, if there is one.
     pub fn batch(
         &self,
         version: &KekVersion,
-        transfer: Option<Vec<u8>>,
+        standby_copy: Option<Vec<u8>>,
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> WriteBatch {
@@ -131,7 +132,7 @@ impl ClearedPermit<PlannedKekChange> {
         };
         let (write, entry) = match self.operation().plan {
             KekPlan::Generate(_) => {
-                let put = KekWrite::Put { kek: kek.clone(), version: *version, transfer };
+                let put = KekWrite::Put { kek: kek.clone(), version: *version, wrapped_for_standby: standby_copy };
                 (Some(put), EventBody::KekCreated(created_event(self.verified(), version)))
             }
             KekPlan::Replicate(_) => (None, changed(KekEvent::Replicated)),
@@ -214,7 +215,7 @@ pub fn admit_change_kek(
 }
 
 fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis) -> Result<KekPlan, Refusal> {
-    let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
+    let range_error = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
     let (number, event) = match change {
         KekChange::Rotate => {
             // A new machine knows the KEK's record before the KEK is restored. Creating another first version would
@@ -222,7 +223,9 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
             let first = kek.version(KekNumber::FIRST)?;
             let number = kek.versions.last().unwrap_or(first).number.next();
             if number.0 > KEK_VERSIONS_MAX {
-                return Err(range(format!("a KEK can have at most {KEK_VERSIONS_MAX} versions; create a new KEK")));
+                return Err(range_error(format!(
+                    "a KEK can have at most {KEK_VERSIONS_MAX} versions; create a new KEK"
+                )));
             }
             return Ok(KekPlan::Generate(number));
         }
@@ -234,7 +237,7 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
             let delay = change.delay_ms().unwrap_or_default();
             if !(delay_min_ms..=DESTROY_DELAY_MAX_MS).contains(&delay) {
                 let (least, most) = (delay_min_ms / 1_000, DESTROY_DELAY_MAX_MS / 1_000);
-                return Err(range(format!("the destruction delay must be {least} to {most} seconds")));
+                return Err(range_error(format!("the destruction delay must be {least} to {most} seconds")));
             }
             (number, KekEvent::DestructionScheduled { at: now.plus(delay) })
         }
@@ -270,12 +273,16 @@ pub fn with_first_version(
     mut batch: WriteBatch,
     verified: &VerifiedIntent,
     version: &KekVersion,
-    transfer: Option<Vec<u8>>,
+    standby_copy: Option<Vec<u8>>,
     boot: &BootIdentity,
     now: UnixMillis,
 ) -> WriteBatch {
     let kek = verified.intent().key.clone();
-    batch.writes.push(Write::Kek(KekWrite::Put { kek: kek.clone(), version: *version, transfer }));
+    batch.writes.push(Write::Kek(KekWrite::Put {
+        kek: kek.clone(),
+        version: *version,
+        wrapped_for_standby: standby_copy,
+    }));
     batch.log_entries.push(boot.log_entry(now, EventBody::KekCreated(created_event(verified, version))));
     unless_frozen(batch, &kek)
 }

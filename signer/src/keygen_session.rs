@@ -69,13 +69,13 @@ pub struct KeygenSession {
 
 impl KeygenSession {
     /// Starts the session by sending a hello with a fresh nonce to the other nodes.
-    pub fn start<R: CryptoRng>(start: KeygenInputs, rng: &mut R) -> (Self, Vec<Action<CreatedKey>>) {
+    pub fn start<R: CryptoRng>(inputs: KeygenInputs, rng: &mut R) -> (Self, Vec<Action<CreatedKey>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
-        let hello = Message::Hello { nonce, about: context(&start, BTreeMap::new()).id().digest().0 }.encode();
-        let actions = start.members.broadcast(&hello);
-        let stage = Stage::Hello { hellos: BTreeMap::from([(start.members.me(), nonce)]) };
-        (Self { start, stage, early: BTreeMap::new(), next_persist: 0 }, actions)
+        let hello = Message::Hello { nonce, about: context(&inputs, BTreeMap::new()).id().digest().0 }.encode();
+        let actions = inputs.members.broadcast(&hello);
+        let stage = Stage::Hello { hellos: BTreeMap::from([(inputs.members.me(), nonce)]) };
+        (Self { start: inputs, stage, early: BTreeMap::new(), next_persist: 0 }, actions)
     }
 
     /// Handles an event.
@@ -138,7 +138,8 @@ impl KeygenSession {
         (self.stage_name(), missing.into_iter().filter_map(|p| self.start.members.name(p)).collect())
     }
 
-    /// Ends the session. A pending share is not deleted, because another node may have all n signatures. The key is activated here when that certificate arrives.
+    /// Ends the session. A pending share is not deleted, because another node may have all n signatures. The key is
+    /// activated here when that certificate arrives.
     pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
         // No ban: there is no share yet that a failed check could leak, and the key does not exist.
         Failure::without_ban(error, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
@@ -226,7 +227,7 @@ impl KeygenSession {
         let (machine, out) = Keygen::start(spec.scheme, spec.threshold, self.start.members.me(), session, rng)
             .map_err(SessionError::Fault)?;
         self.stage = Stage::Rounds { echo, machine: Box::new(machine) };
-        Ok(self.start.members.protocol(&echo, out))
+        Ok(self.start.members.wrap_protocol_messages(&echo, out))
     }
 
     fn on_round<R: CryptoRng>(
@@ -242,12 +243,12 @@ impl KeygenSession {
         }
         let echo = *echo;
         match machine.message(party, bytes, rng).map_err(SessionError::Fault)? {
-            Progress::Wait(out) => Ok(self.start.members.protocol(&echo, out)),
+            Progress::Wait(out) => Ok(self.start.members.wrap_protocol_messages(&echo, out)),
             Progress::Done(out, output) => {
-                let mut actions = self.start.members.protocol(&echo, out);
+                let mut actions = self.start.members.wrap_protocol_messages(&echo, out);
                 let (record, share) = self.record(output).map_err(SessionError::Fault)?;
                 let request = SealRequest {
-                    id: SealingKeyId::of(&record.name, record.epoch, &record.request_id),
+                    id: SealingKeyId::derive(&record.name, record.epoch, &record.request_id),
                     aad: record.share_aad(&self.start.boot.node),
                     record: record.clone(),
                     share,
@@ -316,9 +317,9 @@ impl KeygenSession {
     fn on_persisted(&mut self, persisted_id: PersistId) -> Vec<Action<CreatedKey>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::PersistingPending { id, record } if id == persisted_id => {
-                let own = record.sign(self.start.boot.key(), self.start.boot.cert());
-                let bytes = Message::Statement(own.encode_to_vec()).encode();
-                let messages = BTreeMap::from([(self.start.members.me(), own)]);
+                let own_signed_record = record.sign(self.start.boot.key(), self.start.boot.cert());
+                let bytes = Message::Statement(own_signed_record.encode_to_vec()).encode();
+                let messages = BTreeMap::from([(self.start.members.me(), own_signed_record)]);
                 self.stage = Stage::Signing { record, messages };
                 self.start.members.broadcast(&bytes)
             }
@@ -363,23 +364,23 @@ pub fn abort_message(failure: &Failure) -> Vec<u8> {
     Message::Abort(failure.refusal.reason.as_str().into()).encode()
 }
 
-fn context(start: &KeygenInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
-    let intent = start.permit.intent();
-    let spec = start.permit.operation();
+fn context(inputs: &KeygenInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
+    let intent = inputs.permit.intent();
+    let spec = inputs.permit.operation();
     SessionContext {
         protocol: Protocol::Keygen,
         scheme: spec.scheme,
-        cluster: start.boot.cluster.clone(),
+        cluster: inputs.boot.cluster.clone(),
         key: intent.key.clone(),
         epoch: Epoch(1),
         threshold: spec.threshold,
-        parties: start.members.pairs(),
+        parties: inputs.members.pairs(),
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         attempt: Attempt(1),
-        digest: start.permit.verified().digest(),
+        digest: inputs.permit.verified().digest(),
         path: DerivationPath::default(),
-        bundle: start.permit.bundle(),
+        bundle: inputs.permit.bundle(),
         nonces,
     }
 }

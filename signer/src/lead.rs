@@ -84,7 +84,8 @@ pub async fn sign(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Or
             }
             Err(refusal) if refusal.reason == Reason::RequestIdConflict && host.former_holders(intent)?.is_empty() => {
                 // Other nodes have bound this request ID to a different intent, which may already have a result.
-                // Free the ID for that intent. It stays bound if this node has voted, or if its row records that holders of earlier shares may have signed the request.
+                // Free the ID for that intent. It stays bound if this node has voted, or if its row records that
+                // holders of earlier shares may have signed the request.
                 let release_id = Write::FreeId { tenant: intent.tenant.clone(), request: intent.request_id };
                 host.commit(WriteBatch { writes: vec![release_id], log_entries: Vec::new() }).await?;
                 return Err(refusal);

@@ -98,15 +98,15 @@ pub(crate) fn admit_locally(
 }
 
 /// Checks that the key's shares are still those that the request was admitted with. A node checks this after
-/// registering the request ID. The request IDs that it sends to the new share-holders after an epoch change therefore cover everything that the old
-/// shares can sign.
+/// registering the request ID. The request IDs that it sends to the new share-holders after an epoch change therefore
+/// cover everything that the old shares can sign.
 pub(crate) fn check_still_active(host: &impl Host, permit: &Permit) -> Result<(), Refusal> {
     let admitted = permit.subject().record();
     host.key(&admitted.name).map_or(Ok(()), |(active, _)| crate::shares::check_epoch(&active, admitted.epoch))
 }
 
-/// Checks that an attempt may follow those that this machine received in state sync. This machine cannot abandon those attempts itself,
-/// because the machine that it replaced may have released a partial.
+/// Checks that an attempt may follow those that this machine received in state sync. This machine cannot abandon those
+/// attempts itself, because the machine that it replaced may have released a partial.
 pub(crate) fn check_inherited_attempts(
     host: &impl Host,
     subject: &SignRequest,

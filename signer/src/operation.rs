@@ -31,8 +31,8 @@ pub trait Operation {
     }
 }
 
-/// Facts of a key wrapping call that rules may use but only the home node can know. They must agree with the intent where it states
-/// them too. No charge depends on them.
+/// Facts of a key wrapping call that rules may use but only the home node can know. They must agree with the intent
+/// where it states them too. No charge depends on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FactsFromHome {
     /// Length of the plaintext.

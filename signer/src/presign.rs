@@ -52,7 +52,7 @@ pub trait PresignHost: LeaderHost {
     /// Sends the request to peers. Returns one answer per peer, in the given order.
     async fn request_presignatures(&self, peers: &[NodeName], params: &PresignParams) -> Vec<Result<(), Refusal>>;
     /// Runs a [`PresignSession`] to its end.
-    async fn run_presigning(&self, inbox: Self::Inbox, start: PresignInputs) -> Result<(), FailedSession>;
+    async fn run_presigning(&self, inbox: Self::Inbox, inputs: PresignInputs) -> Result<(), FailedSession>;
 }
 
 /// The record of a key that may sign now.
@@ -102,7 +102,7 @@ pub async fn generate(
     host.rng().fill_bytes(&mut session);
     let (key, me) = (record.name.clone(), members.me());
     let params = PresignParams { session, key: key.clone(), epoch: record.epoch, signers: signers.to_bytes(), count };
-    let (inbox, start) = prepare(host, host.name().clone(), record, (members, signers), &params).await?;
+    let (inbox, inputs) = prepare(host, host.name().clone(), record, (members, signers), &params).await?;
     let responses = host.request_presignatures(peers, &params).await;
     if let Some(refusal) = responses.iter().find_map(|response| response.as_ref().err()) {
         for (peer, _) in peers.iter().zip(&responses).filter(|(_, response)| response.is_ok()) {
@@ -110,7 +110,7 @@ pub async fn generate(
         }
         return Err(refusal.clone());
     }
-    host.run_presigning(inbox, start).await.map_err(|failed| failed.refusal)
+    host.run_presigning(inbox, inputs).await.map_err(|failed| failed.refusal)
 }
 
 /// Answers a request for presignatures. The caller runs the session. The policy is not evaluated, because a
@@ -130,8 +130,8 @@ pub async fn join<H: Host>(
     prepare(host, leader, record, set, params).await
 }
 
-/// Opens the session, unless this leader already has one that refills the pool. Writes a [pending-check marker](crate::checks) if the
-/// session checks peer messages.
+/// Opens the session, unless this leader already has one that refills the pool. Writes a [pending-check
+/// marker](crate::checks) if the session checks peer messages.
 async fn prepare<H: Host>(
     host: &H,
     leader: NodeName,
@@ -142,7 +142,7 @@ async fn prepare<H: Host>(
     if !(1..=session_max(record.scheme)).contains(&params.count) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "count"));
     }
-    let refill = host.pool().begin_refill(PoolScope::of(&record, &leader, &members), record.scheme)?;
+    let refill = host.pool().begin_refill(PoolScope::new(&record, &leader, &members), record.scheme)?;
     let share = host.share(&record).await?;
     let mut inbox = host.open_inbox(params.session, &members)?;
     if let Some(mark) = checks::mark_check_pending(host, &mut inbox, &record, &members)? {

@@ -60,7 +60,7 @@ pub struct PoolScope {
 
 impl PoolScope {
     /// The scope for a leader and its signer set.
-    pub fn of(record: &KeyRecord, leader: &NodeName, members: &Members) -> Self {
+    pub fn new(record: &KeyRecord, leader: &NodeName, members: &Members) -> Self {
         Self { key: record.name.clone(), epoch: record.epoch, leader: leader.clone(), signers: members.names() }
     }
 }
@@ -193,7 +193,7 @@ impl Pool {
 
     /// Takes the oldest presignature that this node may propose and whose peers are all `usable`. Also returns those
     /// peers.
-    pub fn take_own(
+    pub fn take_as_leader(
         &self,
         record: &KeyRecord,
         now: UnixMillis,
@@ -260,7 +260,8 @@ impl Pool {
     }
 }
 
-/// The right to add one batch of presignatures for a leader. That leader cannot start another refill until this is dropped.
+/// The right to add one batch of presignatures for a leader. That leader cannot start another refill until this is
+/// dropped.
 pub struct RefillSlot {
     pool: Arc<Pool>,
     scope: PoolScope,

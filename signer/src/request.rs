@@ -3,8 +3,8 @@
 //!
 //! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and
 //! evaluates the policy. Its write batches are built by methods of `ClearedPermit<A>`. No batch can therefore exist
-//! without the policy's permission and the clearance of every limit. Only threshold signing takes a different path after the
-//! decision: see [`crate::admit::Permit`].
+//! without the policy's permission and the clearance of every limit. Only threshold signing takes a different path
+//! after the decision: see [`crate::admit::Permit`].
 
 pub use crate::operation::Operation;
 
@@ -36,7 +36,13 @@ impl<A: Operation> Permit<A> {
     ) -> Result<Self, Refusal> {
         let digest = operation.digest(&verified);
         let work = if A::SUPPORTS_APPROVAL {
-            decide_home_with_approvals(&ApprovalQuery::of(&verified, &operation), worker, digest, bundle, now)?
+            decide_home_with_approvals(
+                &ApprovalQuery::for_operation(&verified, &operation),
+                worker,
+                digest,
+                bundle,
+                now,
+            )?
         } else {
             decide_home(&verified, worker, digest, operation.policy_action(), bundle, now)?
         };

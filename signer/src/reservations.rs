@@ -1,10 +1,11 @@
 //! Reservations: resources that only one request may have, and the votes that guarantee this
 //! without trusting any single node.
 //!
-//! A voter grants each resource only once, and stores its vote before sending it. One kind of resource is an attempt at a
-//! request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit bucket,
-//! which the same vote reserves ([`voter`], [`placement`], [`budget`]). A limit bucket spans the
-//! units from 0 to the limit's maximum. For example, under a limit of 100, a payment of 30 may reserve the range 0..30, and a second payment must then find its units in 30..100.
+//! A voter grants each resource only once, and stores its vote before sending it. One kind of resource is an attempt at
+//! a request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit
+//! bucket, which the same vote reserves ([`voter`], [`placement`], [`budget`]). A limit bucket spans the units from 0
+//! to the limit's maximum. For example, under a limit of 100, a payment of 30 may reserve the range 0..30, and a second
+//! payment must then find its units in 30..100.
 //!
 //! All signers of the attempt (the set S) must vote. If a limit applies, a quorum of all voters must vote too. Any two
 //! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other

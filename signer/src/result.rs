@@ -73,7 +73,7 @@ pub struct ContentSource {
 }
 
 impl ContentSource {
-    fn of(intent: &Intent) -> Self {
+    fn from_intent(intent: &Intent) -> Self {
         let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else {
             return Self { content: intent.content.clone(), ..Self::default() };
         };
@@ -146,7 +146,7 @@ impl SignResult {
             ..Self::default()
         };
         if let Some(kind) = wallet {
-            (result.format, result.source) = (kind.spec().name.into(), Some(ContentSource::of(intent)));
+            (result.format, result.source) = (kind.spec().name.into(), Some(ContentSource::from_intent(intent)));
             result.transaction_id = result.assemble(&intent.content)?.transaction_id;
         }
         Ok(result)
@@ -202,7 +202,8 @@ fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u
 /// Builds the result from signatures, one for each job.
 ///
 /// # Errors
-/// `INTERNAL` if a signature is missing, does not verify under its derived key, or cannot be inserted into the transaction. Nothing is then returned or stored.
+/// `INTERNAL` if a signature is missing, does not verify under its derived key, or cannot be inserted into the
+/// transaction. Nothing is then returned or stored.
 pub fn build(
     subject: &SignRequest,
     rule: &str,
@@ -274,8 +275,8 @@ pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<Sig
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| bad())?;
     let certificate = result.certificate.clone().ok_or_else(bad)?;
-    // The signers may have been replaced since. Their old identity keys alone cannot forge a result, because the signature must
-    // verify too.
+    // The signers may have been replaced since. Their old identity keys alone cannot forge a result, because the
+    // signature must verify too.
     let verified =
         roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));
     let (body, past_roster) = verified.map_err(|_| bad())?;

@@ -34,7 +34,7 @@ impl RetirementRequest {
     /// # Errors
     /// `MALFORMED`; `KEY_NOT_FOUND`, also for another tenant's key; `KEY_PURPOSE` for a KEK or a token domain.
     pub fn read(intent: &Intent, key: KeyView<'_>) -> Result<Self, Refusal> {
-        let retirement = KeyRetirement::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
+        let retirement = KeyRetirement::from_action(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
         if !intent.order(intent.action)?.is_empty() {
             return Err(Refusal::malformed("content"));
         }
@@ -62,8 +62,8 @@ impl Operation for RetirementRequest {
 }
 
 pub(crate) fn threshold_key_facts(key: &KeyRecord) -> Result<KeyFacts, Refusal> {
-    let own = tally_mpc::derive(key.scheme, &key.public_key, &key.chain_code, &DerivationPath::default());
-    let public_key = own.map_err(|_| Reason::Tampered)?.public_key;
+    let root_key = tally_mpc::derive(key.scheme, &key.public_key, &key.chain_code, &DerivationPath::default());
+    let public_key = root_key.map_err(|_| Reason::Tampered)?.public_key;
     let evm_address = tally_chains::evm_address(&public_key).ok().filter(|_| key.scheme == Scheme::EcdsaSecp256k1);
     let spec = KeySpec { scheme: key.scheme, purpose: key.purpose, threshold: key.threshold };
     Ok(KeyFacts { shape: KeyShape::Threshold(spec), public_key, evm_address })

@@ -203,8 +203,8 @@ impl SessionError {
             Self::PeerAborted { from, reason } => {
                 // The caller's error must not depend on whether a member or the leader first notices unreachable voters
                 // or a full disk.
-                let known = Reason::parse(reason).filter(|r| matches!(r, Reason::Voters | Reason::Storage));
-                let local_reason = known.unwrap_or(Reason::SessionAborted);
+                let forwarded = Reason::parse(reason).filter(|r| matches!(r, Reason::Voters | Reason::Storage));
+                let local_reason = forwarded.unwrap_or(Reason::SessionAborted);
                 Refusal::new(local_reason).with("node", from.as_str()).with("detail", reason)
             }
             Self::Own(refusal) => refusal.clone(),
@@ -251,7 +251,7 @@ impl SessionError {
 
 /// Whether this abort reason means that the member itself cannot go on.
 fn is_node_failure(reason: &str) -> bool {
-    let own = [
+    let node_failures = [
         Reason::Hsm,
         Reason::Storage,
         Reason::BackupFailed,
@@ -260,7 +260,7 @@ fn is_node_failure(reason: &str) -> bool {
         Reason::Deadline,
         Reason::Bug,
     ];
-    Reason::parse(reason).is_some_and(|reason| own.contains(&reason))
+    Reason::parse(reason).is_some_and(|reason| node_failures.contains(&reason))
 }
 
 fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -> Refusal {
@@ -281,7 +281,8 @@ fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -
 
 /// Returns the write batch for a failed check, which bans the message's sender and logs the ban (S-3.15). A crash
 /// inside a check reveals as much to a peer as a failure (S-3.16), so it also causes a ban. Input validation ensures
-/// that no honest message crashes the library. If several members may have caused the crash, none is banned, and an [interrupted check](crate::checks) is counted against each of them.
+/// that no honest message crashes the library. If several members may have caused the crash, none is banned, and an
+/// [interrupted check](crate::checks) is counted against each of them.
 pub(crate) fn failed_check_batch(
     error: &SessionError,
     key: &KeyName,
@@ -354,7 +355,7 @@ impl Members {
 
     /// Wraps threshold protocol messages for sending. Each carries the hash of all hello messages as this node received
     /// them.
-    pub(crate) fn protocol<R>(&self, echo: &Digest, out: Vec<tally_mpc::Outgoing>) -> Vec<Action<R>> {
+    pub(crate) fn wrap_protocol_messages<R>(&self, echo: &Digest, out: Vec<tally_mpc::Outgoing>) -> Vec<Action<R>> {
         out.into_iter()
             .filter_map(|o| {
                 let bytes = Message::Protocol { echo: echo.0, bytes: o.bytes }.encode();

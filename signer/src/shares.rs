@@ -4,7 +4,9 @@
 //! admit -> plan -> session (new shares beside the old) -> votes -> switch -> erase
 //! ```
 //!
-//! A node is not bound to the new shares until it votes for them, and signs with the old shares until it switches to the new epoch. A *holder* is a node with a share. A *dealer* is an old holder that splits its share among the new ones.
+//! A node is not bound to the new shares until it votes for them, and signs with the old shares until it switches to
+//! the new epoch. A *holder* is a node with a share. A *dealer* is an old holder that splits its share among the new
+//! ones.
 
 pub mod plan;
 pub mod session;
@@ -44,7 +46,7 @@ impl ChangeShares {
             }
             KeyView::Threshold(_) | KeyView::Hsm(_) | KeyView::None => return Err(Reason::KeyNotFound.into()),
         };
-        let before = Holders::of(&from);
+        let before = Holders::from_record(&from);
         let after = params.change.after(&before)?;
         Ok(Self { facts: ChangeFacts { params, key: threshold_key_facts(&from)?, before, after }, from })
     }
@@ -55,18 +57,23 @@ impl ChangeShares {
     /// `STALE_EPOCH`, `PARAMETER_RANGE`.
     pub fn check(&self, roster: &Roster) -> Result<(), Refusal> {
         check_epoch(&self.from, self.facts.params.from)?;
-        let range =
+        let range_error =
             |detail: String| Err(Refusal::new(Reason::ParameterRange).with("field", "nodes").with("detail", detail));
         let signers: Vec<_> = roster.signers().map(|node| &node.name).collect();
-        if let Some(stranger) = self.holders().iter().find(|node| !signers.contains(node)) {
-            return range(format!("{stranger} is not a signer in the roster; reshare among {}", join_names(signers)));
+        if let Some(unknown_node) = self.holders().iter().find(|node| !signers.contains(node)) {
+            return range_error(format!(
+                "{unknown_node} is not a signer in the roster; reshare among {}",
+                join_names(signers)
+            ));
         }
         let (repaired, before) = (self.repaired(), &self.facts.before);
-        if let Some(stranger) = repaired.iter().find(|node| !before.nodes.contains(node)) {
-            return range(format!("{stranger} is not a holder of this key ({before}); use a reshare to add it"));
+        if let Some(unknown_node) = repaired.iter().find(|node| !before.nodes.contains(node)) {
+            return range_error(format!(
+                "{unknown_node} is not a holder of this key ({before}); use a reshare to add it"
+            ));
         }
-        if repaired.len() >= self.from.blocking_set() {
-            return range(format!(
+        if repaired.len() >= self.from.blocking_set_size() {
+            return range_error(format!(
                 "a repair needs the intact shares of {before}; restore shares from their backups first"
             ));
         }
@@ -94,7 +101,7 @@ impl ChangeShares {
 
     /// Whether a record describes the requested shares.
     fn matches(&self, next: &KeyRecord) -> bool {
-        next.identity() == self.from.identity() && Holders::of(next) == self.facts.after
+        next.identity() == self.from.identity() && Holders::from_record(next) == self.facts.after
     }
 
     /// Whether this is a reshare, which a freeze blocks.
@@ -137,7 +144,7 @@ pub fn check_epoch(active: &KeyRecord, requested: Epoch) -> Result<(), Refusal> 
 /// # Errors
 /// `STALE_EPOCH` with both numbers.
 pub fn check_in_effect(certified: &KeyRecord, active: &KeyRecord) -> Result<(), Refusal> {
-    if active.has_signers_of(certified) { Ok(()) } else { check_epoch(active, certified.epoch) }
+    if active.has_same_signer_sets(certified) { Ok(()) } else { check_epoch(active, certified.epoch) }
 }
 
 /// A freeze blocks a reshare, which could move the key to other holders. Refresh and repair stay allowed, because they

@@ -5,7 +5,8 @@
 //! Hello -> Offline -> (vote durable) -> Voting -> (partial durable) -> Combining -> (result durable) -> done
 //! ```
 //!
-//! In `Hello` the members exchange fresh randomness, and in `Offline` they generate the presignatures. With a presignature from the pool, the hello messages reveal the seeds that re-randomise it, and `Offline` is skipped.
+//! In `Hello` the members exchange fresh randomness, and in `Offline` they generate the presignatures. With a
+//! presignature from the pool, the hello messages reveal the seeds that re-randomise it, and `Offline` is skipped.
 
 mod attempt;
 mod stage;
@@ -80,7 +81,8 @@ impl SignSession {
     fn send_hello(start: SignInputs, nonce: [u8; 32], presigned: Option<Presigned>) -> (Self, Vec<Action<SignResult>>) {
         let about = context_digest(&start, presigned.as_ref().map(Presigned::binding));
         let actions = start.members.broadcast(&Message::Hello { nonce, about: about.0 }.encode());
-        let stage = Stage::Hello { about, hellos: BTreeMap::from([(start.members.me(), nonce)]), presigned };
+        let stage =
+            Stage::Hello { expected_context: about, hellos: BTreeMap::from([(start.members.me(), nonce)]), presigned };
         let (early, responses) = (EarlyMessages::default(), Vec::new());
         (Self { start, stage, early, next_persist: 0, voted: false, released: false, responses }, actions)
     }
@@ -206,7 +208,9 @@ impl SignSession {
         now: UnixMillis,
         rng: &mut R,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
-        let Stage::Hello { about, hellos, presigned } = &mut self.stage else { return Ok(Vec::new()) };
+        let Stage::Hello { expected_context: about, hellos, presigned } = &mut self.stage else {
+            return Ok(Vec::new());
+        };
         if peer_context != *about {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
@@ -227,7 +231,7 @@ impl SignSession {
         let (machine, out) = BatchOffline::start(&self.start.share, &self.start.signers, session, count, rng)
             .map_err(SessionError::Fault)?;
         self.stage = Stage::Offline { session, echo, machine };
-        Ok(self.start.members.protocol(&echo, out))
+        Ok(self.start.members.wrap_protocol_messages(&echo, out))
     }
 
     fn on_offline<R: CryptoRng>(
@@ -244,9 +248,9 @@ impl SignSession {
         }
         let (session, echo) = (*session, *echo);
         match machine.message(&self.start.share, party, bytes, rng).map_err(SessionError::Fault)? {
-            Progress::Wait(out) => Ok(self.start.members.protocol(&echo, out)),
+            Progress::Wait(out) => Ok(self.start.members.wrap_protocol_messages(&echo, out)),
             Progress::Done(out, presignatures) => {
-                let mut actions = self.start.members.protocol(&echo, out);
+                let mut actions = self.start.members.wrap_protocol_messages(&echo, out);
                 actions.extend(self.cast_vote(presignatures, session.digest(), false, now));
                 Ok(actions)
             }

@@ -1,6 +1,6 @@
-//! State sync: a new machine votes only after it has copied the used request IDs, limit reservations, key names and freezes of enough remaining nodes, its sync sources
-//! (`docs/operate/state-sync.md`). Each quorum certificate is known to at least one honest source, so the machine never
-//! votes against one.
+//! State sync: a new machine votes only after it has copied the used request IDs, limit reservations, key names and
+//! freezes of enough remaining nodes, its sync sources (`docs/operate/state-sync.md`). Each quorum certificate is known
+//! to at least one honest source, so the machine never votes against one.
 //!
 //! ```text
 //! sync source: build_page
@@ -49,8 +49,9 @@ pub trait SyncHost {
     fn note_disputed(&self, name: &KeyName);
 }
 
-/// Returns the write that blocks voting until state sync has finished. The node includes it in its first write batch whenever it starts. Returns `None` for a founder, a machine that has belonged to the cluster from the beginning. Only the signed
-/// roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
+/// Returns the write that blocks voting until state sync has finished. The node includes it in its first write batch
+/// whenever it starts. Returns `None` for a founder, a machine that has belonged to the cluster from the beginning.
+/// Only the signed roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
 pub fn begin(roster: &Roster, me: &NodeName) -> Option<Write> {
     let needed = u32::try_from(quorum::sync_sources(roster, me)?.votes()).unwrap_or(u32::MAX);
     Some(Write::StateSync(StateSyncWrite::Begin { needed }))
@@ -72,7 +73,8 @@ impl SyncProgress {
     /// Reads the progress. Returns `None` for a founding node, or if state sync has finished.
     ///
     /// # Errors
-    /// `STORAGE`; `TAMPERED` if the database records an unfinished state sync, but the roster lists this machine as a founder.
+    /// `STORAGE`; `TAMPERED` if the database records an unfinished state sync, but the roster lists this machine as a
+    /// founder.
     pub fn read(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Option<Self>, Refusal> {
         if store.state_sync()?.is_none_or(|row| row.finished) {
             return Ok(None);

@@ -51,8 +51,8 @@ impl DomainView<'_> {
         bundle: &Bundle,
         now: UnixMillis,
     ) -> Result<DomainState, Refusal> {
-        let ours = self.record.tenant == intent.tenant && self.record.name == intent.key;
-        if !ours || !matches!(self.record.material, Material::Tokens { .. }) {
+        let matches_intent = self.record.tenant == intent.tenant && self.record.name == intent.key;
+        if !matches_intent || !matches!(self.record.material, Material::Tokens { .. }) {
             return Err(Reason::DomainNotFound.into());
         }
         check_is_home(&self.record.home, me, bundle.roster())?;
@@ -103,7 +103,7 @@ impl TokenRequest {
 
     /// The query for the policy engine.
     pub fn approval_query(&self) -> ApprovalQuery<'_> {
-        ApprovalQuery::of(&self.verified, &self.call)
+        ApprovalQuery::for_operation(&self.verified, &self.call)
     }
 }
 
@@ -169,16 +169,18 @@ impl ClearedPermit<TokenCall> {
             refused: outcome.refused,
             created_digest: outcome.created,
         });
-        let last = result.is_some();
+        let completes_request = result.is_some();
         writes.extend(result.map(|result| complete(intent, result, now)));
         // A running stream is not re-evaluated. It ends when the bundle that permitted it is replaced.
         let batch = unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &intent.key);
-        let batch = if last && !self.approvals().is_empty() { unless_rejected(batch, intent) } else { batch };
+        let batch =
+            if completes_request && !self.approvals().is_empty() { unless_rejected(batch, intent) } else { batch };
         while_bundle_active(batch, self.verified().bundle())
     }
 }
 
-/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed earlier (`already_completed`), its outcome is only returned again and nothing is charged. A voter knows only the domain's
+/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed earlier
+/// (`already_completed`), its outcome is only returned again and nothing is charged. A voter knows only the domain's
 /// name, so it assumes that the domain is active.
 ///
 /// # Errors

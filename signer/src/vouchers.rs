@@ -1,6 +1,7 @@
 //! Handles quorum certificates from peers that were signed under earlier rosters. Decommissioned machines accumulate
 //! over the years, and anyone with their keys can forge such a certificate. A node therefore acts on one only when more
-//! than f current machines have signed or sent it, so that one of them is honest. Here f is the number of faulty nodes that the roster tolerates. Such a machine is said to vouch for the certificate.
+//! than f current machines have signed or sent it, so that one of them is honest. Here f is the number of faulty nodes
+//! that the roster tolerates. Such a machine is said to vouch for the certificate.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,8 @@ impl Vouchers {
     /// Returns `None` while too few nodes vouch for it.
     ///
     /// # Errors
-    /// Fails if the certificate verifies under no current or earlier roster, or if the peer has sent too many certificates.
+    /// Fails if the certificate verifies under no current or earlier roster, or if the peer has sent too many
+    /// certificates.
     pub fn verify<T>(
         &self,
         roster: &Roster,

@@ -8,7 +8,8 @@ const VERSION: u8 = 1;
 /// The messages between members.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Message {
-    /// The first message of a session. `nonce` is fresh randomness, and `about` is the digest of the session's parameters as the sender sees them. A disagreement is thus detected before the threshold protocol starts.
+    /// The first message of a session. `nonce` is fresh randomness, and `about` is the digest of the session's
+    /// parameters as the sender sees them. A disagreement is thus detected before the threshold protocol starts.
     Hello { nonce: [u8; 32], about: [u8; 32] },
     /// A message of the threshold protocol. `echo` is the hash of all hellos as the sender received them. It exposes a
     /// member that sent different hellos to different members (S-3.17).

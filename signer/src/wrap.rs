@@ -144,7 +144,8 @@ fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
     Ok(spec)
 }
 
-/// An HSM job, with the label (header) of the wrapped data. Rules can read the label's plaintext length and KEK version.
+/// An HSM job, with the label (header) of the wrapped data. Rules can read the label's plaintext length and KEK
+/// version.
 struct WrapPlan {
     job: Job,
     /// Label of the wrapped data.

@@ -86,11 +86,11 @@ pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
     for _again in 0..2 {
         assert_eq!(recovery.restore(&pair, HomeKey::Kek(kek(1)), &kek_backup).unwrap(), kek_backup.installed);
     }
-    wait(pair.replicate_kek(kek(1), kek_backup.installed.transfer.unwrap())).unwrap();
+    wait(pair.replicate_kek(kek(1), kek_backup.installed.wrapped_for_standby.unwrap())).unwrap();
     for (key, copy) in vault.into_iter().zip(copies) {
         wait(pair.destroy_vault_key(key)).unwrap();
         let restored = recovery.restore(&pair, HomeKey::Vault(key), &copy).unwrap();
-        wait(pair.replicate_vault_key(key, restored.transfer.unwrap())).unwrap();
+        wait(pair.replicate_vault_key(key, restored.wrapped_for_standby.unwrap())).unwrap();
     }
     assert_no_extractable_keys(&first);
     drop(pair);

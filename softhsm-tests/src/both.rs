@@ -153,7 +153,10 @@ pub fn standby_from_another_vendor_unwraps_the_output_of_the_primary<A: Kind, B:
     let under = || SealParams { kek: KekId([1; 16]), aad: b"order 7".to_vec() };
     let secret = || SecretBytes::new(b"a data key".to_vec());
     let created = wait(pair.create_kek(under().kek)).unwrap();
-    assert_eq!(wait(pair.replicate_kek(under().kek, created.transfer.unwrap())).unwrap(), created.check_value);
+    assert_eq!(
+        wait(pair.replicate_kek(under().kek, created.wrapped_for_standby.unwrap())).unwrap(),
+        created.check_value
+    );
 
     let by_primary = wait(pair.wrap(under(), secret())).unwrap();
     faults.set("* rv=0x30");

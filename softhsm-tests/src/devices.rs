@@ -2,7 +2,7 @@
 
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
-use crate::pair::{kek, second_hsm, secret, under, unwraps};
+use crate::pair::{kek, seal_params, second_hsm, secret, unwraps};
 use crate::process::wait;
 use cryptoki::context::Pkcs11;
 use cryptoki::mechanism::Mechanism;
@@ -32,9 +32,9 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     let key = StrictKey { kek: kek(9), wrapped: wait(hsm.create_strict_key(kek(9))).unwrap() };
     let rows = vec![PlainRow { aad: b"row".to_vec(), plaintext: secret() }];
     let seal = wait(hsm.seal_rows(key.clone(), rows)).unwrap().remove(0);
-    let mut rows = vec![SealedRow { aad: b"row".to_vec(), seal }; 3];
-    rows[1].seal.iv[0] ^= 1;
-    *rows[2].seal.ciphertext.last_mut().unwrap() ^= 1;
+    let mut rows = vec![SealedRow { aad: b"row".to_vec(), encrypted: seal }; 3];
+    rows[1].encrypted.iv[0] ^= 1;
+    *rows[2].encrypted.ciphertext.last_mut().unwrap() ^= 1;
     let only_the_first_opens = |hsm: &Pkcs11Hsm| {
         let opened = wait(hsm.unseal_rows(key.clone(), rows.clone())).unwrap();
         assert!(matches!(&opened[..], [Some(first), None, None] if first.expose() == secret().expose()));
@@ -54,7 +54,7 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
 pub fn cloudhsm_supports_all_node_keys_that_need_no_aes_kw<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.set(CLOUDHSM);
-    let unknown = Config { profile: Some(Profile::of("ACME", "").unwrap()), ..token.config() };
+    let unknown = Config { profile: Some(Profile::for_model("ACME", "").unwrap()), ..token.config() };
     let message = provision(unknown).unwrap_err().to_string();
     assert!(message.contains("CKA_SIGN_RECOVER") && message.contains("tally hsm doctor"), "{message}");
 
@@ -75,11 +75,11 @@ pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) 
 
     provision_pair(first.config(), second.config()).unwrap();
     let pair = HsmPair::connect(first.config(), second.config()).unwrap();
-    let [one, _] = [1, 2].map(|n| wait(pair.create_kek(kek(n))).unwrap().transfer.unwrap());
+    let [one, _] = [1, 2].map(|n| wait(pair.create_kek(kek(n))).unwrap().wrapped_for_standby.unwrap());
     wait(pair.replicate_kek(kek(1), one.clone())).unwrap();
     assert_eq!(wait(pair.replicate_kek(kek(2), one)), Err(HsmError::Integrity), "another key under this id");
     let standby = Pkcs11Hsm::connect(Config { role: Role::Standby, ..second.config() }).unwrap();
-    unwraps(&standby, 1, &wait(pair.wrap(under(1), secret())).unwrap()).unwrap();
+    unwraps(&standby, 1, &wait(pair.wrap(seal_params(1), secret())).unwrap()).unwrap();
 }
 
 /// Exercises the identity key, shares, a signing key, a KEK and an index key, before and after a restart. Returns the
@@ -101,8 +101,8 @@ fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8
     let edwards = wait(hsm.create_signing_key(ObjectId([2; 16]), HsmScheme::Ed25519));
     assert!(matches!(edwards, Err(HsmError::Unsupported { .. })), "{edwards:?}");
     assert_eq!(wait(hsm.create_kek(kek(1))).unwrap().check_value.to_string(), "000000");
-    let wrapped = wait(hsm.wrap(under(1), secret())).unwrap();
-    wait(hsm.wrap(under(1), SecretBytes::new(vec![1; PLAINTEXT_MAX_BYTES]))).unwrap();
+    let wrapped = wait(hsm.wrap(seal_params(1), secret())).unwrap();
+    wait(hsm.wrap(seal_params(1), SecretBytes::new(vec![1; PLAINTEXT_MAX_BYTES]))).unwrap();
     let index = IndexKeyId([8; 16]);
     wait(hsm.create_vault_key(VaultKey::Index(index))).unwrap();
     let fingerprints = wait(hsm.fingerprints(index, vec![secret()])).unwrap();

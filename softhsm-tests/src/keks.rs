@@ -20,7 +20,7 @@ fn kek(n: u8) -> KekId {
     KekId([n; 16])
 }
 
-fn under(n: u8, aad: &[u8]) -> SealParams {
+fn seal_params(n: u8, aad: &[u8]) -> SealParams {
     SealParams { kek: kek(n), aad: aad.to_vec() }
 }
 
@@ -28,8 +28,8 @@ fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
 }
 
-fn unwrapped(hsm: &dyn Hsm, under: SealParams, sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
-    wait(hsm.unwrap(under, sealed.to_vec())).map(|s| s.expose().to_vec())
+fn unwrapped(hsm: &dyn Hsm, seal_params: SealParams, sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
+    wait(hsm.unwrap(seal_params, sealed.to_vec())).map(|s| s.expose().to_vec())
 }
 
 fn not_found<T>(outcome: Result<T, HsmError>) {
@@ -42,18 +42,18 @@ pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
     let first = wait(hsm.create_kek(kek(1))).unwrap();
     let second = wait(hsm.create_kek(kek(2))).unwrap();
     assert_ne!(first.check_value, second.check_value);
-    assert_eq!((first.transfer, second.transfer), (None, None), "this node has one token");
+    assert_eq!((first.wrapped_for_standby, second.wrapped_for_standby), (None, None), "this node has one token");
     for length in [0, 1, 16, 32, 4096] {
         let plain = vec![length as u8; length];
-        let sealed = wait(hsm.wrap(under(1, b"order 7"), secret(&plain))).unwrap();
+        let sealed = wait(hsm.wrap(seal_params(1, b"order 7"), secret(&plain))).unwrap();
         assert_eq!((sealed[0], &sealed[1..HEADER], sealed.len()), (3, &[1; 16][..], OVERHEAD + length));
-        assert_eq!(unwrapped(&hsm, under(1, b"order 7"), &sealed).unwrap(), plain);
-        let again = wait(hsm.rewrap(under(1, b"order 7"), sealed.clone(), under(2, b"order 8"))).unwrap();
+        assert_eq!(unwrapped(&hsm, seal_params(1, b"order 7"), &sealed).unwrap(), plain);
+        let again = wait(hsm.rewrap(seal_params(1, b"order 7"), sealed.clone(), seal_params(2, b"order 8"))).unwrap();
         assert_eq!(again[1..HEADER], [2; 16]);
-        assert_eq!(unwrapped(&hsm, under(2, b"order 8"), &again).unwrap(), plain);
+        assert_eq!(unwrapped(&hsm, seal_params(2, b"order 8"), &again).unwrap(), plain);
         // The rewrapped blob is bound to the new KEK and context, and the original is not.
         for (n, aad, blob) in [(1, &b"order 8"[..], &again), (2, b"order 7", &again), (2, b"order 8", &sealed)] {
-            assert_eq!(unwrapped(&hsm, under(n, aad), blob), Err(HsmError::Integrity));
+            assert_eq!(unwrapped(&hsm, seal_params(n, aad), blob), Err(HsmError::Integrity));
         }
     }
 }
@@ -64,9 +64,9 @@ pub fn data_keys_are_generated_in_the_hsm_and_returned_wrapped<K: Kind>(dir: &Pa
     let mut all = Vec::new();
     for length in [16, 24, 32, 64] {
         for _ in 0..4 {
-            let key = wait(hsm.generate_data_key(length, under(1, b"a"))).unwrap();
+            let key = wait(hsm.generate_data_key(length, seal_params(1, b"a"))).unwrap();
             assert_eq!(key.plaintext.len(), length);
-            assert_eq!(unwrapped(&hsm, under(1, b"a"), &key.sealed).unwrap(), key.plaintext.expose());
+            assert_eq!(unwrapped(&hsm, seal_params(1, b"a"), &key.sealed).unwrap(), key.plaintext.expose());
             all.push(key.plaintext.expose()[..16].to_vec());
         }
     }
@@ -80,7 +80,7 @@ pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(d
     for n in [1, 2] {
         wait(hsm.create_kek(kek(n))).unwrap();
     }
-    let sealed = wait(hsm.wrap(under(1, b"aad"), secret(&[7; 32]))).unwrap();
+    let sealed = wait(hsm.wrap(seal_params(1, b"aad"), secret(&[7; 32]))).unwrap();
     let mut bad: Vec<(u8, &[u8], Vec<u8>)> =
         vec![(1, b"aad2", sealed.clone()), (1, b"", sealed.clone()), (2, b"aad", sealed.clone())];
     for at in 0..sealed.len() {
@@ -95,28 +95,28 @@ pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(d
     bad.push((2, b"aad", renamed));
     bad.push((1, b"aad", [sealed.as_slice(), &[0]].concat()));
     for (n, aad, blob) in bad {
-        assert_eq!(unwrapped(&hsm, under(n, aad), &blob), Err(HsmError::Integrity), "{blob:?}");
-        let again = wait(hsm.rewrap(under(n, aad), blob.clone(), under(2, b""))).err();
+        assert_eq!(unwrapped(&hsm, seal_params(n, aad), &blob), Err(HsmError::Integrity), "{blob:?}");
+        let again = wait(hsm.rewrap(seal_params(n, aad), blob.clone(), seal_params(2, b""))).err();
         assert_eq!(again, Some(HsmError::Integrity), "{blob:?}");
     }
     let status = wait(hsm.status());
     assert_eq!((status.breaker, status.fault), (BreakerState::Closed, None));
-    assert_eq!(unwrapped(&hsm, under(1, b"aad"), &sealed).unwrap(), [7; 32]);
+    assert_eq!(unwrapped(&hsm, seal_params(1, b"aad"), &sealed).unwrap(), [7; 32]);
 }
 
 pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
     let (_token, hsm) = TestHsm::ready::<K>(dir);
     let all_not_found = |hsm: &Pkcs11Hsm, blob: &[u8]| {
-        not_found(unwrapped(hsm, under(1, b""), blob));
-        not_found(wait(hsm.wrap(under(1, b""), secret(b"x"))));
-        not_found(wait(hsm.generate_data_key(32, under(1, b""))));
-        not_found(wait(hsm.rewrap(under(1, b""), blob.to_vec(), under(2, b""))));
+        not_found(unwrapped(hsm, seal_params(1, b""), blob));
+        not_found(wait(hsm.wrap(seal_params(1, b""), secret(b"x"))));
+        not_found(wait(hsm.generate_data_key(32, seal_params(1, b""))));
+        not_found(wait(hsm.rewrap(seal_params(1, b""), blob.to_vec(), seal_params(2, b""))));
     };
     all_not_found(&hsm, &[3; 90]);
     let created = wait(hsm.create_kek(kek(1))).unwrap();
     assert!(matches!(wait(hsm.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
-    let sealed = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
-    not_found(wait(hsm.rewrap(under(1, b""), sealed.clone(), under(2, b""))));
+    let sealed = wait(hsm.wrap(seal_params(1, b""), secret(b"x"))).unwrap();
+    not_found(wait(hsm.rewrap(seal_params(1, b""), sealed.clone(), seal_params(2, b""))));
     // Destroying a missing KEK succeeds.
     for _ in 0..2 {
         wait(hsm.destroy_kek(kek(1))).unwrap();
@@ -124,19 +124,19 @@ pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
     }
     // A new key under the old id is another key.
     assert_ne!(wait(hsm.create_kek(kek(1))).unwrap().check_value, created.check_value);
-    assert_eq!(unwrapped(&hsm, under(1, b""), &sealed), Err(HsmError::Integrity));
+    assert_eq!(unwrapped(&hsm, seal_params(1, b""), &sealed), Err(HsmError::Integrity));
 }
 
 pub fn keks_and_sealing_keys_are_not_interchangeable<K: Kind>(dir: &Path) {
     let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
-    let wrapped = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
+    let wrapped = wait(hsm.wrap(seal_params(1, b""), secret(b"x"))).unwrap();
     // Reconnecting checks that each key has the right attributes for its purpose.
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    assert_eq!(unwrapped(&hsm, under(1, b""), &wrapped).unwrap(), b"x");
-    let as_kek = wait(hsm.wrap(under(2, b""), secret(b"x"))).map(drop);
+    assert_eq!(unwrapped(&hsm, seal_params(1, b""), &wrapped).unwrap(), b"x");
+    let as_kek = wait(hsm.wrap(seal_params(2, b""), secret(b"x"))).map(drop);
     let as_sealing_key = wait(hsm.seal(SealingKeyId([1; 16]), vec![], secret(b"x"))).map(drop);
     let destroyed = wait(hsm.destroy_kek(kek(2)));
     for refused in [as_kek, as_sealing_key, destroyed] {
@@ -157,7 +157,7 @@ pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
     for start in 1..=5 {
         let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
         for _ in 0..100 {
-            let wrapped = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
+            let wrapped = wait(hsm.wrap(seal_params(1, b""), secret(b"x"))).unwrap();
             let sealed = wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
             for iv in [&wrapped[HEADER..HEADER + 12], &sealed[1..13]] {
                 assert!(ivs.insert(iv.to_vec()), "an IV was repeated");

@@ -101,7 +101,7 @@ pub fn every_call_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
         wait(hsm.create_kek(EXISTING_KEK)).unwrap();
         ExistingData {
             sealed: wait(hsm.seal(EXISTING_KEY, b"aad".to_vec(), secret())).unwrap(),
-            wrapped: wait(hsm.wrap(under(EXISTING_KEK), secret())).unwrap(),
+            wrapped: wait(hsm.wrap(seal_params(EXISTING_KEK), secret())).unwrap(),
         }
     };
     let hsm = Pkcs11Hsm::connect(Config { deadline: DEADLINE, ..token.config() }).unwrap();
@@ -140,7 +140,7 @@ struct FreshKeys {
     kek: KekId,
 }
 
-fn under(kek: KekId) -> SealParams {
+fn seal_params(kek: KekId) -> SealParams {
     SealParams { kek, aad: b"aad".to_vec() }
 }
 
@@ -166,8 +166,8 @@ fn run_operations(hsm: &Pkcs11Hsm, fresh: &FreshKeys, existing: &ExistingData) -
     let signed = wait(hsm.sign_identity(b"vote".to_vec()));
     let opened = wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), existing.sealed.clone()));
     let sealed = wait(hsm.seal(EXISTING_KEY, b"aad".to_vec(), secret()));
-    let unwrapped = wait(hsm.unwrap(under(EXISTING_KEK), existing.wrapped.clone()));
-    let data_key = wait(hsm.generate_data_key(32, under(EXISTING_KEK)));
+    let unwrapped = wait(hsm.unwrap(seal_params(EXISTING_KEK), existing.wrapped.clone()));
+    let data_key = wait(hsm.generate_data_key(32, seal_params(EXISTING_KEK)));
     let created = wait(hsm.create_sealing_key(fresh.sealing));
     let kek_created = wait(hsm.create_kek(fresh.kek));
     let assert_plaintext = |p: SecretBytes| assert_eq!(p.expose(), secret().expose(), "a wrong plaintext");
@@ -237,7 +237,7 @@ fn await_recovery(hsm: &Pkcs11Hsm, existing: &ExistingData, what: &str) {
     wait_until(&format!("{what}: no recovery"), || {
         wait(hsm.sign_identity(b"again".to_vec())).is_ok()
             && wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), existing.sealed.clone())).is_ok()
-            && wait(hsm.unwrap(under(EXISTING_KEK), existing.wrapped.clone())).is_ok()
+            && wait(hsm.unwrap(seal_params(EXISTING_KEK), existing.wrapped.clone())).is_ok()
     });
     wait_until(&format!("{what}: workers missing"), || {
         let status = wait(hsm.status());
@@ -275,11 +275,11 @@ fn assert_key_state(hsm: &Pkcs11Hsm, fresh: SealingKeyId, outcomes: &Outcomes, w
 /// Checks that the KEKs' state matches the reported outcomes.
 fn assert_kek_state(hsm: &Pkcs11Hsm, fresh: KekId, outcomes: &Outcomes, what: &str) {
     if let Ok((plain, sealed)) = &outcomes.data_key {
-        let unwrapped = wait(hsm.unwrap(under(EXISTING_KEK), sealed.clone()));
+        let unwrapped = wait(hsm.unwrap(seal_params(EXISTING_KEK), sealed.clone()));
         let unwrapped = unwrapped.unwrap_or_else(|e| panic!("{what}: a data key does not unwrap: {e}"));
         assert_eq!(unwrapped.expose(), plain, "{what}");
     }
-    let exists = match wait(hsm.wrap(under(fresh), secret())) {
+    let exists = match wait(hsm.wrap(seal_params(fresh), secret())) {
         Ok(_) => true,
         Err(HsmError::KeyNotFound { .. }) => false,
         Err(other) => panic!("{what}: {other}"),
@@ -287,7 +287,7 @@ fn assert_kek_state(hsm: &Pkcs11Hsm, fresh: KekId, outcomes: &Outcomes, what: &s
     let may_complete = matches!(outcomes.kek_created, Err(HsmError::Deadline { started: true, .. }));
     assert!(may_complete || outcomes.kek_destroyed.is_err() || !exists, "{what}: the KEK was not destroyed");
     wait(hsm.destroy_kek(fresh)).unwrap();
-    assert!(matches!(wait(hsm.wrap(under(fresh), secret())), Err(HsmError::KeyNotFound { .. })), "{what}");
+    assert!(matches!(wait(hsm.wrap(seal_params(fresh), secret())), Err(HsmError::KeyNotFound { .. })), "{what}");
 }
 
 fn secret() -> SecretBytes {

@@ -54,7 +54,7 @@ pub fn kek(n: u8) -> KekId {
     KekId([n; 16])
 }
 
-pub fn under(n: u8) -> SealParams {
+pub fn seal_params(n: u8) -> SealParams {
     SealParams { kek: kek(n), aad: b"aad".to_vec() }
 }
 
@@ -63,13 +63,13 @@ pub fn secret() -> SecretBytes {
 }
 
 pub fn unwraps(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError> {
-    wait(hsm.unwrap(under(n), sealed.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
+    wait(hsm.unwrap(seal_params(n), sealed.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
 }
 
 /// Creates a KEK on both HSMs.
 fn replicated_kek(pair: &HsmPair, n: u8) -> GeneratedKek {
     let created = wait(pair.create_kek(kek(n))).unwrap();
-    let imported = wait(pair.replicate_kek(kek(n), created.transfer.clone().unwrap())).unwrap();
+    let imported = wait(pair.replicate_kek(kek(n), created.wrapped_for_standby.clone().unwrap())).unwrap();
     assert_eq!(imported, created.check_value);
     created
 }
@@ -87,7 +87,7 @@ fn labelled(session: &Session, label: &str) -> ObjectHandle {
 pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
     let created = replicated_kek(&pair, 1);
-    let transfer = created.transfer.unwrap();
+    let transfer = created.wrapped_for_standby.unwrap();
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
     assert_eq!(
         wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(),
@@ -96,7 +96,7 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     );
     let other = replicated_kek(&pair, 2);
     assert_ne!(other.check_value, created.check_value);
-    let data_key = wait(pair.generate_data_key(32, under(1))).unwrap();
+    let data_key = wait(pair.generate_data_key(32, seal_params(1))).unwrap();
     let status = wait(pair.status());
     assert_eq!((status.serial, status.standby.unwrap().serial), (first.serial.clone(), second.serial.clone()));
     drop(pair);
@@ -105,11 +105,11 @@ pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     let standby = connect_as(&second, Role::Standby).unwrap();
     assert_ne!(primary.identity(), standby.identity());
     for (from, to) in [(&primary, &standby), (&standby, &primary)] {
-        let sealed = wait(from.wrap(under(1), secret())).unwrap();
+        let sealed = wait(from.wrap(seal_params(1), secret())).unwrap();
         unwraps(to, 1, &sealed).unwrap();
-        let again = wait(to.rewrap(under(1), sealed, under(2))).unwrap();
+        let again = wait(to.rewrap(seal_params(1), sealed, seal_params(2))).unwrap();
         unwraps(from, 2, &again).unwrap();
-        let opened = wait(to.unwrap(under(1), data_key.sealed.clone())).unwrap();
+        let opened = wait(to.unwrap(seal_params(1), data_key.sealed.clone())).unwrap();
         assert_eq!(opened.expose(), data_key.plaintext.expose());
     }
     // Each HSM refuses the other role's operation, with an explanation.
@@ -206,7 +206,7 @@ pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
 pub fn s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
     let (_first, _second, _faults, pair) = ready::<K>(dir);
     let created = wait(pair.create_kek(kek(1))).unwrap();
-    let transfer = created.transfer.unwrap();
+    let transfer = created.wrapped_for_standby.unwrap();
     let mut bad: Vec<Vec<u8>> = vec![vec![], transfer[..32].to_vec(), [transfer.as_slice(), &[0; 8]].concat()];
     bad.extend((0..transfer.len()).map(|at| {
         let mut flipped = transfer.clone();
@@ -247,7 +247,7 @@ pub fn unpaired_hsms_are_rejected_with_a_reason<K: Kind>(dir: &Path) {
     let mixed = HsmPair::connect(one.config(), four.config()).unwrap();
     let standby = wait(mixed.status()).standby.unwrap();
     refused(standby.fault.map_or(Ok(()), Err), "not a pair");
-    let sealed = wait(mixed.wrap(under(1), secret())).unwrap();
+    let sealed = wait(mixed.wrap(seal_params(1), secret())).unwrap();
     unwraps(&mixed, 1, &sealed).unwrap();
 }
 
@@ -257,14 +257,14 @@ pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
     drop(pair);
     let gone = Config { token_serial: Some("0000".into()), ..second.config() };
     let pair = HsmPair::connect(first.config(), gone).unwrap();
-    let sealed = wait(pair.wrap(under(1), secret())).unwrap();
+    let sealed = wait(pair.wrap(seal_params(1), secret())).unwrap();
     let status = wait(pair.status());
     let standby = status.standby.unwrap();
     assert_eq!((status.fault, standby.sessions, standby.breaker), (None, 0, BreakerState::Open));
     assert!(matches!(&standby.fault, Some(HsmError::Configuration { detail: what }) if what.contains("0000")));
     // Operations that need the standby fail with its error. An operation that fails on the primary returns the
     // primary's error.
-    let imported = wait(pair.replicate_kek(kek(1), created.transfer.unwrap())).map(drop);
+    let imported = wait(pair.replicate_kek(kek(1), created.wrapped_for_standby.unwrap())).map(drop);
     for needs in [imported, wait(pair.destroy_kek(kek(1)))] {
         assert!(matches!(&needs, Err(HsmError::Configuration { detail: what }) if what.contains("0000")), "{needs:?}");
     }
@@ -293,7 +293,7 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
             for _ in 0..CALLERS {
                 scope.spawn(|| {
                     while !stop.load(Ordering::Relaxed) {
-                        let sealed = wait(pair.wrap(under(1), secret()));
+                        let sealed = wait(pair.wrap(seal_params(1), secret()));
                         match sealed.and_then(|sealed| unwraps(&pair, 1, &sealed)) {
                             Ok(()) => drop(done.fetch_add(1, Ordering::Relaxed)),
                             Err(error) => lost.lock().push(error),
@@ -323,14 +323,14 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
     }
     // The primary is asked again, and not only the standby.
     faults.set("C_EncryptInit delay_ms=0");
-    wait(pair.wrap(under(1), secret())).unwrap();
+    wait(pair.wrap(seal_params(1), secret())).unwrap();
     assert!(faults.count("C_EncryptInit") > 0);
 }
 
 pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     replicated_kek(&pair, 1);
-    let sealed = wait(pair.wrap(under(1), secret())).unwrap();
+    let sealed = wait(pair.wrap(seal_params(1), secret())).unwrap();
     let mut changed = sealed.clone();
     changed[40] ^= 1;
     let before = second.extra_session().find_objects(&[]).unwrap().len();
@@ -344,7 +344,7 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
             wait(pair.seal(SealingKeyId([1; 16]), vec![], secret())).map(drop),
             wait(pair.sign_identity(b"vote".to_vec())).map(drop),
             // The standby has no such KEK, so the primary's error is returned.
-            wait(pair.wrap(under(9), secret())).map(drop),
+            wait(pair.wrap(seal_params(9), secret())).map(drop),
         ];
         for refused in primary_only {
             assert!(matches!(refused, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{refused:?}");
@@ -366,7 +366,7 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
 pub fn kek_destruction_succeeds_only_when_both_hsms_confirm<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     replicated_kek(&pair, 1);
-    let sealed = wait(pair.wrap(under(1), secret())).unwrap();
+    let sealed = wait(pair.wrap(seal_params(1), secret())).unwrap();
     faults.set("* rv=0x30");
     for _ in 0..4 {
         let result = wait(pair.destroy_kek(kek(1)));

@@ -7,7 +7,7 @@
 use crate::faults::Faults;
 use crate::kind::{Kind, TestHsm};
 use crate::matrix::{faults_of, is_acceptable};
-use crate::pair::{kek, second_hsm, secret, under, unwraps};
+use crate::pair::{kek, seal_params, second_hsm, secret, unwraps};
 use crate::process::{case, wait, wait_until};
 use std::path::Path;
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub fn every_transfer_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path
         };
         assert!(made.as_ref().err().is_none_or(is_acceptable), "{what}: making: {:?}", made.err());
         let imported = made.as_ref().ok().map(|made| {
-            let imported = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap()));
+            let imported = wait(pair.replicate_kek(kek(n), made.wrapped_for_standby.clone().unwrap()));
             // An `Integrity` error would wrongly blame the blob.
             assert!(imported.as_ref().err().is_none_or(is_acceptable), "{what}: taking: {:?}", imported.err());
             imported
@@ -75,13 +75,13 @@ pub fn every_transfer_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path
         });
         // A KEK reported as created or imported must have the reported check value, and be the same on both HSMs.
         if let Ok(made) = &made {
-            let again = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
+            let again = wait(pair.replicate_kek(kek(n), made.wrapped_for_standby.clone().unwrap())).unwrap();
             assert_eq!(again, made.check_value, "{what}");
             assert!(
                 imported.and_then(Result::ok).is_none_or(|reported| reported == again),
                 "{what}: another check value"
             );
-            let sealed = wait(pair.wrap(under(n), secret())).unwrap();
+            let sealed = wait(pair.wrap(seal_params(n), secret())).unwrap();
             faults.set("C_DecryptInit rv=0x30");
             unwraps(&pair, n, &sealed).unwrap();
             faults.clear();

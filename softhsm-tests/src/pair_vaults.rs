@@ -50,7 +50,7 @@ fn sealed(hsm: &dyn Hsm, key: &StrictKey) -> RowCiphertext {
 }
 
 fn opened(hsm: &dyn Hsm, key: &StrictKey, seal: &RowCiphertext) -> Result<(), HsmError> {
-    let row = SealedRow { aad: b"aad".to_vec(), seal: seal.clone() };
+    let row = SealedRow { aad: b"aad".to_vec(), encrypted: seal.clone() };
     let rows = wait(hsm.unseal_rows(key.clone(), vec![row]))?;
     assert_eq!(rows[0].as_ref().unwrap().expose(), b"card");
     Ok(())

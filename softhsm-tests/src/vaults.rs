@@ -45,7 +45,7 @@ fn sealed(hsm: &Pkcs11Hsm, key: &StrictKey, rows: &[(&[u8], &[u8])]) -> Vec<RowC
 }
 
 fn opened(hsm: &Pkcs11Hsm, key: &StrictKey, aad: &[u8], seal: &RowCiphertext) -> Result<Option<Vec<u8>>, HsmError> {
-    let row = SealedRow { aad: aad.to_vec(), seal: seal.clone() };
+    let row = SealedRow { aad: aad.to_vec(), encrypted: seal.clone() };
     let rows = wait(hsm.unseal_rows(key.clone(), vec![row]))?;
     Ok(rows.into_iter().next().unwrap().map(|row| row.expose().to_vec()))
 }
@@ -97,7 +97,7 @@ pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
         assert_eq!(opened(&hsm, &key, b"row 1", &bad), Ok(None));
     }
     // One bad row leaves the others alone.
-    let row = |aad: &[u8], seal: &RowCiphertext| SealedRow { aad: aad.to_vec(), seal: seal.clone() };
+    let row = |aad: &[u8], seal: &RowCiphertext| SealedRow { aad: aad.to_vec(), encrypted: seal.clone() };
     let both = wait(hsm.unseal_rows(key.clone(), vec![row(b"row 2", &seals[0]), row(b"row 2", &seals[1])])).unwrap();
     assert_eq!(both.iter().map(Option::is_some).collect::<Vec<_>>(), [false, true]);
     // A data key unwraps only under the KEK that wrapped it, and only if it is unmodified.

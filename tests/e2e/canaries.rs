@@ -49,7 +49,7 @@ async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -
         log_json: false,
     })
     .unwrap();
-    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
     let me = NodeName::parse(&node.name).unwrap();
     let plain = hsm.unseal(id, record.share_aad(&me).0.to_vec(), row.sealed_share).await.unwrap();
     (record, plain.expose().to_vec())

@@ -206,7 +206,7 @@ fn decrypt_from_old_copy(
         KekKind::Wrapping => {
             let strict = StrictKey { kek: kek.object, wrapped: wrapped.wrapped };
             let seal = tally_ports::hsm::RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext };
-            let mut rows = wait(hsm.unseal_rows(strict, vec![SealedRow { aad: aad.to_vec(), seal }]))?;
+            let mut rows = wait(hsm.unseal_rows(strict, vec![SealedRow { aad: aad.to_vec(), encrypted: seal }]))?;
             rows.remove(0).map(|row| row.expose().to_vec())
         }
     };

@@ -303,7 +303,7 @@ async fn a_destroyed_share_leaves_no_copy(cluster: &mut Cluster) {
         cluster.wait_for_crash(2).await;
     }
     let record = KeyRecord::from_bytes(&stored(cluster, 0, "record FROM key", "fast")).unwrap();
-    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
     let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[2].hsm));
     let opened = hsm.unseal(id, record.share_aad(&vault::home(2)).0.to_vec(), shares[2].clone()).await;
     assert!(matches!(opened, Err(HsmError::KeyNotFound { .. })), "a backup's share still opens");

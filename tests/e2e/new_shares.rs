@@ -204,8 +204,11 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
     assert_eq!(reason(sign(&cluster.at(4), pay(0, 1)).await), Reason::NoShare);
     assert!(stored(cluster, 4, "sealed_share FROM key", "hot").is_empty());
     let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[4].hsm));
-    let opened =
-        hsm.unseal(SealingKeyId::of(&old.name, old.epoch, &old.request_id), old.share_aad(&node(4)).0.to_vec(), sealed);
+    let opened = hsm.unseal(
+        SealingKeyId::derive(&old.name, old.epoch, &old.request_id),
+        old.share_aad(&node(4)).0.to_vec(),
+        sealed,
+    );
     assert!(matches!(opened.await, Err(HsmError::KeyNotFound { .. })), "a copy of the old database is worthless");
 }
 

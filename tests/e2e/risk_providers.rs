@@ -45,7 +45,7 @@ fn intent_with_score(
     let (provider, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
     let reported = Attestation { source: provider, subject, model, score: Some(score), verdict: None, expires_at };
     draft.add_attestation(&reported.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
-    draft.seal(client.profile()).unwrap()
+    draft.sign(client.profile()).unwrap()
 }
 
 fn pay(name: &str, nonce: u64, whole: u128) -> RequestParams {

@@ -16,7 +16,7 @@ async fn lose_share(cluster: &mut Cluster, i: usize) {
     cluster.stop(i);
     let store = tally_store::SqliteStore::open(&cluster.nodes[i].dir.join("data/tally.db")).unwrap();
     let record = KeyRecord::from_bytes(&store.key(&key("fast")).unwrap().unwrap().record).unwrap();
-    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
     let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[i].hsm));
     hsm.destroy_sealing_key(id).await.unwrap();
     drop(hsm);

@@ -29,16 +29,20 @@ pub enum Errors {
 pub fn run(root: &Path, errors: Errors) -> anyhow::Result<()> {
     let (programs, externs) = (programs(root)?, externs(root)?);
     ensure!(!programs.is_empty(), "no crate has programs in {FOLDER}");
-    let mut different = Vec::new();
+    let mut mismatches = Vec::new();
     for program in &programs {
         let (found, file) = (compile(root, program, &externs)?, root.join(program).with_extension("stderr"));
         if errors == Errors::Record {
             fs::write(&file, found).with_context(|| format!("cannot write {}", file.display()))?;
         } else if found != fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))? {
-            different.push(format!("{} fails with other errors than expected:\n{found}", program.display()));
+            mismatches.push(format!("{} fails with other errors than expected:\n{found}", program.display()));
         }
     }
-    ensure!(different.is_empty(), "{}If the new errors are correct, record them: cargo xtask compile-fail --record", different.concat());
+    ensure!(
+        mismatches.is_empty(),
+        "{}If the new errors are correct, record them: cargo xtask compile-fail --record",
+        mismatches.concat()
+    );
     println!("{} programs fail to compile, as they must", programs.len());
     Ok(())
 }

@@ -37,11 +37,11 @@ pub enum Long {
 }
 
 /// How long each decoder is fuzzed in a run of all decoders, which then takes about ten minutes.
-const FUZZ_OF_ONE: Duration = Duration::from_secs(15);
+const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 
 /// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
 /// two optimised builds would not fit into 90 minutes on 2 cores.
-const LONG: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
+const ROTATION: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
 
 /// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
 /// time.
@@ -50,7 +50,7 @@ pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
     let count = count.context("cannot start git")?;
     ensure!(count.status.success(), "git does not count commits: {}", String::from_utf8_lossy(&count.stderr));
     let count: usize = String::from_utf8_lossy(&count.stdout).trim().parse().context("git gave no number")?;
-    let turn = LONG.into_iter().nth(count % LONG.len()).context("there are no long runs")?;
+    let turn = ROTATION.into_iter().nth(count % ROTATION.len()).context("there are no long runs")?;
     println!("\n==> long runs: the turn of {turn:?}, after {count} commits");
     run(root, Some(turn))
 }
@@ -61,7 +61,7 @@ pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
         run_step(root, "programs", linting_cargo().args(build))?;
     }
-    LONG.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
+    ROTATION.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
         match one {
             Long::Clients => clients(root),
             Long::Storm => storm(root),
@@ -69,7 +69,7 @@ pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
             Long::Rosters => rosters(root),
             Long::Hsm => run_step(root, "second module", Command::new("make").arg("test-hsm")),
             Long::Speed => speed::run(root),
-            Long::Fuzz => fuzz::run(root, None, FUZZ_OF_ONE),
+            Long::Fuzz => fuzz::run(root, None, FUZZ_TIME_PER_TARGET),
         }
     })
 }

@@ -147,6 +147,6 @@ fn run(command: &Command) -> anyhow::Result<()> {
 
 /// The directory above this crate's, whatever directory the command was given in.
 fn workspace_root() -> anyhow::Result<PathBuf> {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    Ok(own.parent().context("the xtask crate has no parent directory")?.to_path_buf())
+    let xtask_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    Ok(xtask_dir.parent().context("the xtask crate has no parent directory")?.to_path_buf())
 }

@@ -33,12 +33,12 @@ const LIMIT: &str = "\n[[limit]]\nid = \"bench\"\nkey = \"hot\"\ncount = 50000\n
 #[derive(Clone, Copy)]
 enum Figure {
     /// The median latency less that of a bare call: the time inside the cluster.
-    Inside,
+    LatencyAboveBaseline,
     /// The number at this JSON pointer, with its name.
-    At(&'static str, &'static str),
+    JsonValue(&'static str, &'static str),
 }
 
-const RATE: Figure = Figure::At("a second", "/signing/rate");
+const RATE: Figure = Figure::JsonValue("a second", "/signing/rate");
 
 /// A headline, the arguments of `tally bench`, and the figures. A run with `--count` begins with full pools. Any other
 /// run on `hot` first drains that key's pools, so that it measures sustained load.
@@ -51,17 +51,17 @@ const ROWS: [Row; 8] = [
     (
         "cards one by one, 16 callers",
         "token cards --concurrency 16 --seconds 5",
-        &[Figure::At("a second", "/keeping/rate"), Figure::At("p99 ms", "/keeping/p99_ms")],
+        &[Figure::JsonValue("a second", "/keeping/rate"), Figure::JsonValue("p99 ms", "/keeping/p99_ms")],
     ),
-    ("cards by batch", "token cards --batch --seconds 4", &[Figure::At("a second", "/kept_per_second")]),
-    ("Ed25519, one caller", "sign fast --concurrency 1 --seconds 4", &[Figure::Inside]),
+    ("cards by batch", "token cards --batch --seconds 4", &[Figure::JsonValue("a second", "/kept_per_second")]),
+    ("Ed25519, one caller", "sign fast --concurrency 1 --seconds 4", &[Figure::LatencyAboveBaseline]),
     ("Ed25519, 16 callers", "sign fast --concurrency 16 --seconds 6", &[RATE]),
     ("ECDSA without rest, 16 callers", "sign hot --evm --concurrency 16 --seconds 6", &[RATE]),
-    ("ECDSA without rest, one caller", "sign hot --evm --concurrency 1 --seconds 3", &[Figure::Inside]),
+    ("ECDSA without rest, one caller", "sign hot --evm --concurrency 1 --seconds 3", &[Figure::LatencyAboveBaseline]),
     (
         "200 ECDSA after a rest, one caller",
         "sign hot --evm --concurrency 1 --count 200 --seconds 60",
-        &[Figure::Inside],
+        &[Figure::LatencyAboveBaseline],
     ),
     ("500 ECDSA after a rest, 16 callers", BURST, &[RATE]),
 ];
@@ -71,27 +71,27 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let (release, today) = released::optimised(root)?;
     let folder = tempfile::tempdir()?;
     let start = |programs, name| Cluster::start(programs, today.join("tally"), folder.path().join(name));
-    let both = [start(release, "release")?, start(today.clone(), "today")?];
+    let clusters = [start(release, "release")?, start(today.clone(), "today")?];
     println!("\n| | release | today | times |\n|---|---:|---:|---:|");
-    ROWS.iter().try_for_each(|row| measure(&both, row))?;
-    both.iter().try_for_each(Cluster::add_limit)?;
-    measure(&both, &("the same under a limit", BURST, &[RATE]))
+    ROWS.iter().try_for_each(|row| measure(&clusters, row))?;
+    clusters.iter().try_for_each(Cluster::add_limit)?;
+    measure(&clusters, &("the same under a limit", BURST, &[RATE]))
 }
 
-fn measure(both: &[Cluster; 2], (headline, arguments, figures): &Row) -> anyhow::Result<()> {
-    let mut answers = [Vec::new(), Vec::new()];
+fn measure(clusters: &[Cluster; 2], (headline, arguments, figures): &Row) -> anyhow::Result<()> {
+    let mut results = [Vec::new(), Vec::new()];
     for _ in 0..RUNS {
-        for (cluster, answers) in both.iter().zip(&mut answers) {
+        for (cluster, results) in clusters.iter().zip(&mut results) {
             // The other cluster shares the processors, so it must be at rest too.
-            both.iter().try_for_each(Cluster::rest)?;
+            clusters.iter().try_for_each(Cluster::wait_for_full_pools)?;
             if arguments.contains("hot") && !arguments.contains("--count") {
                 cluster.empty_pools(arguments)?;
             }
-            answers.push(cluster.bench(arguments)?);
+            results.push(cluster.bench(arguments)?);
         }
     }
     for figure in *figures {
-        let [release, today] = answers.each_ref().map(|answers| figure.spread(answers));
+        let [release, today] = results.each_ref().map(|results| figure.spread(results));
         let (release, today) = (release?, today?);
         println!("| {headline}, {} | {release} | {today} | {:.2} |", figure.unit(), today.median / release.median);
     }
@@ -101,17 +101,17 @@ fn measure(both: &[Cluster; 2], (headline, arguments, figures): &Row) -> anyhow:
 impl Figure {
     fn unit(self) -> &'static str {
         match self {
-            Self::Inside => "ms inside",
-            Self::At(unit, _) => unit,
+            Self::LatencyAboveBaseline => "ms inside",
+            Self::JsonValue(unit, _) => unit,
         }
     }
 
-    fn spread(self, answers: &[Value]) -> anyhow::Result<Spread> {
-        let of = |answer: &Value| match self {
-            Self::Inside => Some(number(answer, "/signing/p50_ms")? - number(answer, "/floor/p50_ms")?),
-            Self::At(_, pointer) => number(answer, pointer),
+    fn spread(self, results: &[Value]) -> anyhow::Result<Spread> {
+        let read_figure = |result: &Value| match self {
+            Self::LatencyAboveBaseline => Some(number(result, "/signing/p50_ms")? - number(result, "/floor/p50_ms")?),
+            Self::JsonValue(_, pointer) => number(result, pointer),
         };
-        let mut all: Vec<_> = answers.iter().map(of).collect::<Option<_>>().context("a figure is missing")?;
+        let mut all: Vec<_> = results.iter().map(read_figure).collect::<Option<_>>().context("a figure is missing")?;
         all.sort_by(f64::total_cmp);
         let spread = || Some(Spread { least: *all.first()?, median: *all.get(all.len() / 2)?, most: *all.last()? });
         spread().context("nothing was measured")
@@ -133,8 +133,8 @@ impl std::fmt::Display for Spread {
     }
 }
 
-fn number(answer: &Value, pointer: &str) -> Option<f64> {
-    answer.pointer(pointer)?.as_f64()
+fn number(result: &Value, pointer: &str) -> Option<f64> {
+    result.pointer(pointer)?.as_f64()
 }
 
 /// A development cluster that runs until it is dropped.
@@ -177,10 +177,10 @@ impl Cluster {
     }
 
     fn bench(&self, arguments: &str) -> anyhow::Result<Value> {
-        let answer = self.call(&self.caller, &format!("bench {arguments}"))?;
-        let errors = ["/signing/errors", "/keeping/errors"].map(|pointer| answer.pointer(pointer)?.as_object());
-        ensure!(errors.iter().flatten().all(|errors| errors.is_empty()), "calls have failed: {answer}");
-        Ok(answer)
+        let result = self.call(&self.caller, &format!("bench {arguments}"))?;
+        let errors = ["/signing/errors", "/keeping/errors"].map(|pointer| result.pointer(pointer)?.as_object());
+        ensure!(errors.iter().flatten().all(|errors| errors.is_empty()), "calls have failed: {result}");
+        Ok(result)
     }
 
     /// Of each key at each node, how many presignatures are ready and how many are wanted.
@@ -195,7 +195,7 @@ impl Cluster {
         keys.map(pool).collect::<Option<_>>().context("the node status has no presignature counts")
     }
 
-    fn rest(&self) -> anyhow::Result<()> {
+    fn wait_for_full_pools(&self) -> anyhow::Result<()> {
         let began = Instant::now();
         loop {
             // `node status` fails briefly after a bundle change, until each node knows that its peers have the new

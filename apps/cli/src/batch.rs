@@ -61,14 +61,14 @@ impl Batch {
             let expired = sign(&client, &intents, resumed, &mut outcomes).await;
             // These intents expired without a result, and no node accepts them any more.
             let renewed = store.renew(client.profile(), &requests, intents, &expired)?;
-            outcomes.replace(&expired, &renewed);
+            outcomes.replace_request_ids(&expired, &renewed);
             let indices = &expired;
-            let each = |nth: usize, outcome| {
+            let on_outcome = |nth: usize, outcome| {
                 if let (Some(at), Some(intent)) = (indices.get(nth), renewed.get(nth)) {
                     outcomes.record(*at, verify_outcome(intent, outcome));
                 }
             };
-            client.batch_sign_each(&renewed, each).await;
+            client.batch_sign_each(&renewed, on_outcome).await;
             anyhow::Ok(())
         };
         let interrupted = tokio::select! {
@@ -134,12 +134,12 @@ fn items(text: &str) -> Vec<(usize, &str)> {
 async fn sign(client: &Client, intents: &[SignedIntent], resumed: bool, outcomes: &mut Outcomes) -> Vec<usize> {
     let mut expired = Vec::new();
     let is_expired = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
-    let each = |at: usize, outcome: Result<Signed, ClientError>| match intents.get(at) {
+    let on_outcome = |at: usize, outcome: Result<Signed, ClientError>| match intents.get(at) {
         Some(_) if resumed && outcome.as_ref().is_err_and(is_expired) => expired.push(at),
         Some(intent) => outcomes.record(at, verify_outcome(intent, outcome)),
         None => {}
     };
-    client.batch_sign_each(intents, each).await;
+    client.batch_sign_each(intents, on_outcome).await;
     expired
 }
 
@@ -164,8 +164,8 @@ impl SignFailure {
     fn text(&self) -> String {
         match self {
             Self::Call(error) => {
-                let facts = error.refused().map(metadata_lines).unwrap_or_default();
-                std::iter::once(error.to_string()).chain(facts).collect::<Vec<_>>().join("\n")
+                let metadata = error.refused().map(metadata_lines).unwrap_or_default();
+                std::iter::once(error.to_string()).chain(metadata).collect::<Vec<_>>().join("\n")
             }
             Self::InvalidSignature(error) => error.clone(),
         }
@@ -233,7 +233,7 @@ impl Outcomes {
     }
 
     /// Assigns new request IDs to these lines.
-    fn replace(&mut self, indices: &[usize], intents: &[SignedIntent]) {
+    fn replace_request_ids(&mut self, indices: &[usize], intents: &[SignedIntent]) {
         for (at, intent) in indices.iter().zip(intents) {
             self.lines.get_mut(*at).into_iter().for_each(|line| line.request = intent.request_id());
         }
@@ -241,8 +241,10 @@ impl Outcomes {
 
     /// Whether a line may still be signed if its request is resent.
     fn has_retryable(&self) -> bool {
-        let open = |failure: &SignFailure| matches!(failure, SignFailure::Call(error) if error.is_transient());
-        self.lines.iter().any(|line| line.outcome.as_ref().is_none_or(|outcome| outcome.as_ref().is_err_and(open)))
+        let is_retryable = |failure: &SignFailure| matches!(failure, SignFailure::Call(error) if error.is_transient());
+        self.lines
+            .iter()
+            .any(|line| line.outcome.as_ref().is_none_or(|outcome| outcome.as_ref().is_err_and(is_retryable)))
     }
 
     fn record(&mut self, at: usize, outcome: Outcome) {
@@ -269,10 +271,10 @@ impl Outcomes {
         let end = format!("], \"interrupted\": {interrupted}, \"signed\": {signed} }}");
         self.out.json_part(&end).context("cannot write to standard output")?;
         let mut text = format!("{signed} of {} signed", self.lines.len());
-        let open = ranges(self.lines.iter().filter(|line| line.outcome.is_none()).map(|line| line.number));
+        let unanswered_lines = ranges(self.lines.iter().filter(|line| line.outcome.is_none()).map(|line| line.number));
         if interrupted {
             text.push_str(&format!(
-                "; interrupted with no response for lines {open}: run the same command again to resume"
+                "; interrupted with no response for lines {unanswered_lines}: run the same command again to resume"
             ));
         }
         Ok(CommandOutput::with_exit(self.exit(), text, Value::Null))
@@ -280,12 +282,12 @@ impl Outcomes {
 
     /// Returns the exit code of the first line that was not signed.
     fn exit(&self) -> Exit {
-        let of = |line: &Line| match &line.outcome {
+        let exit_code_of = |line: &Line| match &line.outcome {
             Some(Ok(_)) => None,
             Some(Err(failure)) => Some(failure.exit()),
             None => Some(Exit::Unavailable),
         };
-        self.lines.iter().find_map(of).unwrap_or(Exit::Done)
+        self.lines.iter().find_map(exit_code_of).unwrap_or(Exit::Done)
     }
 }
 

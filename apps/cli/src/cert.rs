@@ -128,9 +128,9 @@ impl Sign {
 
 /// Reads back a newly written certificate, and shows it together with the user's next step.
 fn render_written(file: &Path, next: String) -> anyhow::Result<CommandOutput> {
-    let facts = Chain::read(file)?.first;
-    let text = format!("wrote {}\n{}\n{next}", file.display(), facts.lines().join("\n"));
-    Ok(CommandOutput::success(text, json!({ "file": file, "certificate": facts.to_json() })))
+    let details = Chain::read(file)?.first;
+    let text = format!("wrote {}\n{}\n{next}", file.display(), details.lines().join("\n"));
+    Ok(CommandOutput::success(text, json!({ "file": file, "certificate": details.to_json() })))
 }
 
 fn show(file: &Path) -> anyhow::Result<CommandOutput> {
@@ -144,7 +144,7 @@ fn show(file: &Path) -> anyhow::Result<CommandOutput> {
     let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| CertDetails::parse(der)).collect();
     let all =
         all.ok_or_else(|| UsageError(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
-    let text: Vec<_> = all.iter().map(|facts| format!("certificate\n{}", facts.lines().join("\n"))).collect();
+    let text: Vec<_> = all.iter().map(|details| format!("certificate\n{}", details.lines().join("\n"))).collect();
     Ok(CommandOutput::success(
         text.join("\n"),
         json!({ "certificates": all.iter().map(CertDetails::to_json).collect::<Vec<_>>() }),

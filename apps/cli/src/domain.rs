@@ -84,7 +84,7 @@ pub struct Create {
     #[arg(long, value_name = "N")]
     uses: Option<NonZeroU32>,
     /// The lifetime of a token, such as 15m, 24h or 30d. By default, tokens do not expire.
-    #[arg(long = "lifetime", alias = "life", value_name = "DURATION", value_parser = span)]
+    #[arg(long = "lifetime", alias = "life", value_name = "DURATION", value_parser = parse_lifetime)]
     life: Option<NonZeroU32>,
     /// Accept only cards of this brand, such as visa. May be repeated.
     #[arg(long = "brand", value_parser = brand, value_name = "BRAND")]
@@ -222,7 +222,7 @@ impl Create {
         let params = RequestParams::create_domain(checked.spec())?.note(&self.request.note);
         let submitted = store.prepare(client, params, self.request.request_id)?;
         let (domain, rule) = store.finish(&submitted, client.create_domain(&submitted.intent).await)?;
-        let mut text = format!("PERMITTED by rule {rule}\n{}", record(&domain));
+        let mut text = format!("PERMITTED by rule {rule}\n{}", domain_text(&domain));
         let mut document = json!(domain);
         if let Some(too_small) = checked.too_small() {
             let shorter = format!("card numbers of fewer than {} digits: {too_small}", checked.digits_min());
@@ -254,20 +254,21 @@ impl Rotate {
 async fn apply_change(
     client: &Client,
     store: &IntentStore,
-    of: DomainArgs,
+    args: DomainArgs,
     change: DomainChange,
 ) -> anyhow::Result<CommandOutput> {
-    let params = RequestParams::change_domain(of.name.clone(), change).note(&of.request.note);
-    let submitted = store.prepare(client, params, of.request.request_id)?;
-    let by = store.finish(&submitted, client.change_domain(&submitted.intent).await)?;
+    let params = RequestParams::change_domain(args.name.clone(), change).note(&args.request.note);
+    let submitted = store.prepare(client, params, args.request.request_id)?;
+    let result = store.finish(&submitted, client.change_domain(&submitted.intent).await)?;
     let lines = [
-        format!("PERMITTED by rule {}", by.rule),
+        format!("PERMITTED by rule {}", result.rule),
         field("request", submitted.intent.request_id()),
-        field("domain", &of.name),
+        field("domain", &args.name),
         field("change", change),
     ];
-    let mut document = json!({ "domain": of.name.as_str(), "change": change.to_string(), "home": by.home.as_str() });
-    with_verdict(&mut document, &by.rule, &submitted.intent.request_id());
+    let mut document =
+        json!({ "domain": args.name.as_str(), "change": change.to_string(), "home": result.home.as_str() });
+    with_verdict(&mut document, &result.rule, &submitted.intent.request_id());
     Ok(CommandOutput::success(lines.join("\n"), document))
 }
 
@@ -283,7 +284,7 @@ async fn list_from_home_nodes(client: &Client) -> anyhow::Result<Vec<DomainInfo>
 }
 
 fn render(domain: &DomainInfo) -> CommandOutput {
-    CommandOutput::success(record(domain), json!(domain))
+    CommandOutput::success(domain_text(domain), json!(domain))
 }
 
 fn list(domains: &[DomainInfo]) -> CommandOutput {
@@ -296,7 +297,7 @@ fn list(domains: &[DomainInfo]) -> CommandOutput {
     CommandOutput::success(text, json!({ "domains": domains }))
 }
 
-fn record(d: &DomainInfo) -> String {
+fn domain_text(d: &DomainInfo) -> String {
     let mut lines = vec![field("domain", &d.name), field("state", &d.state), field("home", &d.home)];
     if !d.format.is_empty() {
         lines.push(field("tokens", format!("{}, {}, {}", d.format, d.reuse, d.mode)));
@@ -340,14 +341,16 @@ fn reuse(word: &str) -> Result<Reuse, String> {
 }
 
 fn brand(word: &str) -> Result<Brand, String> {
-    Brand::parse(word).ok_or_else(|| format!("expected one of {}", Brand::ALL.iter().map(|b| b.as_str()).collect::<Vec<_>>().join(", ")))
+    Brand::parse(word).ok_or_else(|| {
+        format!("expected one of {}", Brand::ALL.iter().map(|b| b.as_str()).collect::<Vec<_>>().join(", "))
+    })
 }
 
 fn parse_rotated_key(word: &str) -> Result<RotatedKey, String> {
     RotatedKey::parse(word).ok_or_else(|| "expected kek, data or index".into())
 }
 
-fn span(text: &str) -> Result<NonZeroU32, String> {
+fn parse_lifetime(text: &str) -> Result<NonZeroU32, String> {
     let seconds = parse_duration(text).ok_or("expected a duration such as 30d")?;
     NonZeroU32::new(seconds)
         .ok_or_else(|| format!("{}; omit --lifetime for card tokens that never expire", BadSpec::Life))

@@ -61,7 +61,7 @@ fn scope(key: Option<KeyName>) -> Scope {
 }
 
 /// The option that names a scope on the command line.
-fn option(scope: &Scope) -> String {
+fn scope_option(scope: &Scope) -> String {
     scope.key().map(|key| format!(" --key {key}")).unwrap_or_default()
 }
 
@@ -92,7 +92,7 @@ impl Freeze {
                 "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
             lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable.join(", "))));
         }
-        lines.push(field("to unfreeze", format!("tally unfreeze{}", option(&scope))));
+        lines.push(field("to unfreeze", format!("tally unfreeze{}", scope_option(&scope))));
         let result = json!({
             "verdict": "frozen", "rule": frozen.rule, "request_id": prepared.intent.request_id().to_string(),
             "acknowledged": frozen.told.acknowledged, "waiting": frozen.told.waiting, "not_yet_stopped": usable,
@@ -106,10 +106,10 @@ impl Freeze {
 /// Returns the keys that a freeze does not stop yet. If that query failed, returns the whole scope, unless a majority
 /// of nodes has the freeze.
 fn still_usable_keys(frozen: &Frozen, usable: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
-    let have = 1 + frozen.told.acknowledged.len();
+    let nodes_with_freeze = 1 + frozen.told.acknowledged.len();
     match usable {
         Ok(keys) => keys.iter().map(KeyName::to_string).collect(),
-        Err(_) if have > frozen.told.waiting.len() => Vec::new(),
+        Err(_) if nodes_with_freeze > frozen.told.waiting.len() => Vec::new(),
         Err(_) => vec![frozen.freeze.scope.to_string()],
     }
 }
@@ -119,25 +119,26 @@ impl Unfreeze {
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let scope = scope(self.key);
-        let (mut lifts, others): (Vec<_>, Vec<_>) =
+        let (mut to_lift, others): (Vec<_>, Vec<_>) =
             active_freezes(&client).await?.into_iter().partition(|f| f.scope == scope);
-        lifts.sort_by_key(|f| f.time);
+        to_lift.sort_by_key(|f| f.time);
         let remaining = remaining_freezes(&scope, &others);
-        if lifts.is_empty() && !self.dry_run {
+        if to_lift.is_empty() && !self.dry_run {
             let endpoint = client.endpoints().next().unwrap_or_default();
             return Err(nothing_to_lift(endpoint, &scope, &remaining).into());
         }
         let remaining = remaining.iter().map(|overlapping| field("stays frozen", overlapping));
         if self.dry_run {
-            let head = if lifts.is_empty() { format!("no freeze of {scope} is in force") } else { "would lift".into() };
-            let lines = std::iter::once(head).chain(lifts.iter().map(|f| field("freeze", line(f)))).chain(remaining);
-            let document = json!({ "verdict": "nothing lifted", "freezes": lifts });
+            let head =
+                if to_lift.is_empty() { format!("no freeze of {scope} is in force") } else { "would lift".into() };
+            let lines = std::iter::once(head).chain(to_lift.iter().map(|f| field("freeze", line(f)))).chain(remaining);
+            let document = json!({ "verdict": "nothing lifted", "freezes": to_lift });
             return Ok(CommandOutput::success(lines.collect::<Vec<_>>().join("\n"), document));
         }
         let store = IntentStore::for_profile(profile.path()?);
         let mut lines = Vec::new();
         let mut requests = Vec::new();
-        for chunk in lifts.chunks(LIFTS_MAX) {
+        for chunk in to_lift.chunks(LIFTS_MAX) {
             let freeze_names = chunk.iter().map(|f| f.name.clone()).collect::<BTreeSet<FreezeName>>();
             let prepared =
                 store.prepare(&client, RequestParams::unfreeze(&scope, freeze_names)?.note(&self.note), None)?;
@@ -150,7 +151,7 @@ impl Unfreeze {
             requests.push(merge(json!({ "request_id": id.to_string() }), json!(lifted)));
         }
         lines.extend(remaining);
-        let document = json!({ "verdict": "lifted", "freezes": lifts, "requests": requests });
+        let document = json!({ "verdict": "lifted", "freezes": to_lift, "requests": requests });
         Ok(CommandOutput::success(lines.join("\n"), document))
     }
 }
@@ -158,7 +159,7 @@ impl Unfreeze {
 /// Describes the other freezes that overlap the scope and remain in force.
 fn remaining_freezes(scope: &Scope, others: &[FreezeInfo]) -> Vec<String> {
     let overlapping = others.iter().filter(|f| *scope == Scope::All || f.scope == Scope::All);
-    overlapping.map(|f| format!("{}: tally unfreeze{}", line(f), option(&f.scope))).collect()
+    overlapping.map(|f| format!("{}: tally unfreeze{}", line(f), scope_option(&f.scope))).collect()
 }
 
 /// Builds the error that a node returns for an unknown freeze. Used when no endpoint knows a freeze with this scope.
@@ -172,10 +173,10 @@ fn nothing_to_lift(endpoint: &str, scope: &Scope, remaining: &[String]) -> Clien
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
 
-fn lifted_lines(scope: &Scope, id: RequestId, lifts: &[FreezeInfo], lifted: &Unfrozen) -> Vec<String> {
+fn lifted_lines(scope: &Scope, id: RequestId, to_lift: &[FreezeInfo], lifted: &Unfrozen) -> Vec<String> {
     let rule = lifted.rule.as_deref().map(|rule| format!(", permitted by rule {rule}")).unwrap_or_default();
     let mut lines = vec![format!("UNFROZEN {scope} by {} nodes{rule}", lifted.signers), field("request", id)];
-    lines.extend(lifts.iter().map(|f| field("lifted", line(f))));
+    lines.extend(to_lift.iter().map(|f| field("lifted", line(f))));
     lines.extend(delivery_lines(&lifted.told));
     lines
 }

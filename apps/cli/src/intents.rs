@@ -125,8 +125,8 @@ impl IntentStore {
         let cutoff = UnixMillis(since_epoch(now)).minus(RETENTION_AFTER_EXPIRY.as_secs() * 1_000);
         for path in entries.flatten().map(|entry| entry.path()) {
             // A newer file cannot hold an intent that expired that long ago, so it need not be opened.
-            let written = path.metadata().and_then(|m| m.modified());
-            if !written.is_ok_and(|at| at + RETENTION_AFTER_EXPIRY < now) {
+            let modified_at = path.metadata().and_then(|m| m.modified());
+            if !modified_at.is_ok_and(|at| at + RETENTION_AFTER_EXPIRY < now) {
                 continue;
             }
             let read = tally_cli_support::input::file(&path, FILE_MAX_BYTES).ok();

@@ -140,10 +140,12 @@ impl Key {
             Self::Export { name, format } => public::export(&client.key(&name).await?, format),
             Self::Refresh(shares) => shares.run(&client, profile, ShareChange::Refresh, out).await,
             Self::Repair { shares, node } => {
-                shares.run(&client, profile, ShareChange::Repair(shares::distinct(node)?), out).await
+                shares.run(&client, profile, ShareChange::Repair(shares::reject_duplicates(node)?), out).await
             }
             Self::Reshare { shares, threshold: t, nodes } => {
-                shares.run(&client, profile, ShareChange::Reshare { t, nodes: shares::distinct(nodes)? }, out).await
+                shares
+                    .run(&client, profile, ShareChange::Reshare { t, nodes: shares::reject_duplicates(nodes)? }, out)
+                    .await
             }
             Self::Retire(args) => {
                 args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Retire).await

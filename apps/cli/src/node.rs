@@ -16,7 +16,7 @@ mod work;
 
 use crate::freeze;
 use futures_util::future::join_all;
-use health::{NodeResponse, Validity, VoterAvailability, is_skewed, problems, skewed_clocks};
+use health::{BundleValidity, NodeResponse, VoterAvailability, is_skewed, problems, skewed_clocks};
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
 use tally_cli_support::clock::now;
@@ -70,14 +70,14 @@ pub async fn signers_of(client: &Client, key: &KeyName) -> Option<SignerHealth> 
 }
 
 /// A node's clock minus this machine's.
-fn clock_offset(there: UnixMillis, here: UnixMillis) -> i64 {
-    i64::try_from(i128::from(there.0) - i128::from(here.0)).unwrap_or(i64::MAX)
+fn clock_offset(node_time: UnixMillis, local_time: UnixMillis) -> i64 {
+    i64::try_from(i128::from(node_time.0) - i128::from(local_time.0)).unwrap_or(i64::MAX)
 }
 
 /// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does
 /// not make the cluster unhealthy.
 fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
-    let (problems, votes) = (problems(responses), VoterAvailability::of(responses));
+    let (problems, votes) = (problems(responses), VoterAvailability::from_responses(responses));
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
     let keys = signer_health(responses);
     let up = responses.iter().filter(|(_, response)| response.is_ok()).count();
@@ -86,8 +86,8 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
     // Show which nodes can sign with each key, and the effect of losing one more.
     text.extend(keys.iter().map(SignerHealth::line).filter(|line| !problems.contains(line)));
     text.extend(votes.as_ref().filter(|votes| votes.has_quorum()).map(VoterAvailability::describe));
-    let record = if verbose { record } else { brief::record };
-    text.extend(responses.iter().map(|(endpoint, response)| record(endpoint, response)));
+    let status_text = if verbose { status_text } else { brief::status_text };
+    text.extend(responses.iter().map(|(endpoint, response)| status_text(endpoint, response)));
     if is_skewed(local_offset_ms) {
         text.push(format!(
             "This machine's clock is {}, compared with most nodes: correct it.",
@@ -95,8 +95,8 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
         ));
     }
     let nodes: Vec<_> = responses.iter().map(|(endpoint, response)| to_json(endpoint, response)).collect();
-    let off = skewed_clocks(responses);
-    let clocks: Vec<_> = off.iter().map(|(node, ms)| json!({ "node": node.as_str(), "off_ms": ms })).collect();
+    let skewed = skewed_clocks(responses);
+    let clocks: Vec<_> = skewed.iter().map(|(node, ms)| json!({ "node": node.as_str(), "off_ms": ms })).collect();
     let document = json!({
         "well": problems.is_empty(), "not_well": problems, "clocks_off": clocks, "own_clock_off_ms": local_offset_ms,
         "limits_served": votes.as_ref().is_some_and(VoterAvailability::has_quorum), "nodes": nodes,
@@ -105,7 +105,7 @@ fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -
     CommandOutput::with_exit(exit, text.join("\n"), document)
 }
 
-fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
     let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
@@ -115,7 +115,7 @@ fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
         field("role", node.role.as_str()),
         field("version", format!("{}, start {}", node.version, node.incarnation.0)),
         field("bundle", format!("{} (version {})", node.bundle_digest, node.bundle_version)),
-        field("", Validity::of(node).describe()),
+        field("", BundleValidity::from_node(node).describe()),
         field("log", format!("{} entries", node.log_size)),
         field("work", format!("{} keys, {} sessions", node.keys, node.sessions)),
     ];
@@ -144,8 +144,11 @@ fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
         };
         let edition = p.edition.map(|edition| format!(", supports bundle edition {edition}")).unwrap_or_default();
         let fence = if p.fenced { ", FENCED" } else { "" };
-        let new = if p.learning { ", SYNCING" } else { "" };
-        field("peer", format!("{} ({}) at {}: {state}{edition}{fence}{new}", p.node, p.role.as_str(), p.address))
+        let syncing_note = if p.learning { ", SYNCING" } else { "" };
+        field(
+            "peer",
+            format!("{} ({}) at {}: {state}{edition}{fence}{syncing_note}", p.node, p.role.as_str(), p.address),
+        )
     }));
     lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
     lines.extend(suspicion::lines(node));
@@ -306,7 +309,7 @@ pub mod tests {
     #[test]
     fn text_and_json_report_peers_keys_sessions_signatures_queue_clocks_and_hsm() {
         let responses = [("https://one", Ok(full_status()))];
-        let text = record("https://one", &responses[0].1);
+        let text = status_text("https://one", &responses[0].1);
         for part in [
             "node-1 up at https://one",
             "node-2 (signer) at node-2.example:7101: reachable, clock 1 s 250 ms behind",
@@ -358,10 +361,10 @@ pub mod tests {
         let text = |node, verbose| format!("{:?}", render(&[("a", Ok(node))], 0, verbose));
         assert!(text(node("node-1"), false).contains("\"HEALTHY: 1 of 1 nodes respond\\n"));
         assert_eq!(
-            brief::record("a", &Ok(node("node-1"))),
+            brief::status_text("a", &Ok(node("node-1"))),
             "node-1 up at a: signer, 0.1.0, bundle 1, HSM ok, 0 of 0 peers"
         );
-        assert!(brief::record("a", &Ok(full_status())).contains("FENCED"));
+        assert!(brief::status_text("a", &Ok(full_status())).contains("FENCED"));
         assert!(
             text(full_status(), true).contains("812 entries") && !text(full_status(), false).contains("812 entries")
         );

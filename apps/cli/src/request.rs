@@ -70,7 +70,7 @@ impl Request {
         match self {
             Self::Show { id } => {
                 let request = client.find_request(id).await?;
-                Ok(CommandOutput::success(record(&request), to_json(&request)))
+                Ok(CommandOutput::success(request_text(&request), to_json(&request)))
             }
             Self::Cancel { id, dry_run: true } => {
                 let request = client.find_request(id).await?;
@@ -98,15 +98,15 @@ impl Request {
 fn render_cancelled(request: &RequestInfo) -> CommandOutput {
     let head = "CANCELLED: the request can no longer be signed";
     CommandOutput::success(
-        format!("{head}\n{}", record(request)),
+        format!("{head}\n{}", request_text(request)),
         merge(to_json(request), json!({ "verdict": "cancelled" })),
     )
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.
-fn render_cancel_plan(request: &RequestInfo, me: &ClientId) -> CommandOutput {
+fn render_cancel_plan(request: &RequestInfo, caller: &ClientId) -> CommandOutput {
     let (would_cancel, head) = match &request.state {
-        _ if request.client != *me => {
+        _ if request.client != *caller => {
             (false, format!("the request belongs to {}, and only that client can cancel it", request.client))
         }
         RequestState::Completed(_) => (false, "the request is completed, and cannot be cancelled".into()),
@@ -121,7 +121,7 @@ fn render_cancel_plan(request: &RequestInfo, me: &ClientId) -> CommandOutput {
         }
     };
     let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would_cancel });
-    CommandOutput::success(format!("{head}\n{}", record(request)), merge(to_json(request), plan))
+    CommandOutput::success(format!("{head}\n{}", request_text(request)), merge(to_json(request), plan))
 }
 
 fn line(r: &RequestInfo) -> String {
@@ -158,7 +158,7 @@ fn explain_state(state: &RequestState) -> Option<&'static str> {
     }
 }
 
-fn record(r: &RequestInfo) -> String {
+fn request_text(r: &RequestInfo) -> String {
     let mut lines = vec![format!("request {}", r.request_id), field("state", state_text(r))];
     lines.extend(explain_state(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend([
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn request_is_described_before_it_is_cancelled() {
-        let me = ClientId::parse("payouts-1").unwrap();
+        let caller = ClientId::parse("payouts-1").unwrap();
         let refused = |state_text: &str| RequestState::Refused(state_text.into());
         let made = RequestInfo { action: "create_key".into(), ..request(RequestState::Received) };
         let of_other_client = RequestInfo {
@@ -256,7 +256,7 @@ mod tests {
             (made, false, "create_key requests cannot be cancelled"),
             (of_other_client, false, "belongs to payouts-2"),
         ] {
-            let output = format!("{:?}", render_cancel_plan(&request, &me));
+            let output = format!("{:?}", render_cancel_plan(&request, &caller));
             assert!(output.contains(part) && output.contains("01010101"), "{output}");
             assert!(output.contains(&format!("\"would_cancel\": Bool({would_cancel})")), "{output}");
         }
@@ -273,13 +273,17 @@ mod tests {
     #[test]
     fn refused_request_is_shown_with_reason_text_and_utc_times() {
         let request = request(RequestState::Refused("POLICY_DENIED".into()));
-        let text = record(&request);
+        let text = request_text(&request);
         assert!(text.contains(Reason::PolicyDenied.sentence()), "{text}");
         assert!(text.contains("2026-11-21T22:01:00.000Z") && text.contains("2026-11-21T22:01:00.007Z"), "{text}");
         assert_eq!(to_json(&request)["sentence"], Reason::PolicyDenied.sentence());
         let newer = RequestInfo { state: RequestState::Refused("OF_A_LATER_VERSION".into()), ..request };
-        assert!(!record(&newer).contains("reason") && to_json(&newer)["sentence"].is_null());
+        assert!(!request_text(&newer).contains("reason") && to_json(&newer)["sentence"].is_null());
         let open = RequestInfo { state: RequestState::Received, ..newer };
-        assert!(record(&open).contains("no result yet") && !record(&open).contains("refused"), "{}", record(&open));
+        assert!(
+            request_text(&open).contains("no result yet") && !request_text(&open).contains("refused"),
+            "{}",
+            request_text(&open)
+        );
     }
 }

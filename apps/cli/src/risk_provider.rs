@@ -41,7 +41,7 @@ impl RiskProviderArgs {
             let unsent = || format!("the request was not sent, because --risk-provider number {number} failed");
             draft.add_attestation(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
-        Ok(draft.seal(client.profile())?)
+        Ok(draft.sign(client.profile())?)
     }
 }
 
@@ -102,8 +102,12 @@ impl RiskProvider {
     /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
-        let usage =
-            || UsageError("this command reads a request from standard input; pass the command to `tally sign --risk-provider`".into());
+        let usage = || {
+            UsageError(
+                "this command reads a request from standard input; pass the command to `tally sign --risk-provider`"
+                    .into(),
+            )
+        };
         ensure!(!std::io::stdin().is_terminal(), usage());
         let key = signing_key(&key)?;
         let intent = read_request(&input::read_limited(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;

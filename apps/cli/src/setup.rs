@@ -29,11 +29,11 @@ impl std::str::FromStr for Address {
         let read = || {
             let (host, port) = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/').rsplit_once(':')?;
             // A roster allows no underscore in a host, and peers cannot connect to a wildcard address.
-            let fits = host.contains(':') == host.starts_with('[')
+            let is_valid_host = host.contains(':') == host.starts_with('[')
                 && !host.contains('_')
                 && !["0.0.0.0", "[::]"].contains(&host);
             Some(Self {
-                host: cert::host(host).ok().filter(|_| fits)?,
+                host: cert::host(host).ok().filter(|_| is_valid_host)?,
                 port: port.parse().ok().filter(|port| *port != 0)?,
             })
         };
@@ -59,11 +59,11 @@ fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
 }
 
 /// Writes the first certificate request. Call this after writing the enrolment file.
-fn first_request(dir: &Path) -> anyhow::Result<CommandOutput> {
+fn write_first_csr(dir: &Path) -> anyhow::Result<CommandOutput> {
     let holder = TlsOwner::open(dir)?;
     let next_step =
         format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
-    holder.request(&pem::read_key(&holder.tls.key)?, &next_step)
+    holder.write_csr(&pem::read_key(&holder.tls.key)?, &next_step)
 }
 
 fn write_enrolment(dir: &Path, enrolment: &Enrolment) -> anyhow::Result<CommandOutput> {

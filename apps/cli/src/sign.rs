@@ -226,9 +226,10 @@ fn render(
             None => field("signers", signed.certificate.votes.len()),
         },
     ];
-    let proven = signed.format.map(|kind| wallet::proven_address(kind, intent.intent(), signed)).transpose()?.flatten();
+    let proven_address =
+        signed.format.map(|kind| wallet::proven_address(kind, intent.intent(), signed)).transpose()?.flatten();
     if let Some(kind) = signed.format {
-        lines.extend(proven.iter().map(|address| field("address", address)));
+        lines.extend(proven_address.iter().map(|address| field("address", address)));
         lines.extend(saved.map(|file| field("saved", file.display())));
         lines.extend(wallet::lines(kind, signed, saved.is_some()));
     } else {
@@ -240,10 +241,10 @@ fn render(
         members.insert("notes".into(), json!(notes));
         members.insert("verdict".into(), "permitted".into());
         members.insert("request_id".into(), intent.request_id().to_string().into());
-        members.insert("signer_address".into(), json!(verified.sender.clone().or(proven)));
+        members.insert("signer_address".into(), json!(verified.sender.clone().or(proven_address)));
     }
     if let Some(sender) = &verified.sender {
-        lines.extend(ethereum(signed).map(|whole| field("ethereum", whole)));
+        lines.extend(ethereum(signed).map(|signature_with_v| field("ethereum", signature_with_v)));
         lines.push(field("sender", sender));
     }
     lines.extend(notes.iter().map(|message| field("note", message)));
@@ -264,13 +265,13 @@ fn invisible_byte_notes(kind: ContentKind, content: &[u8]) -> Vec<&'static str> 
     if !kind.payload().is_some_and(PayloadKind::is_message) {
         return Vec::new();
     }
-    let wide = content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]);
+    let is_utf16 = content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]);
     let all = [
         (
             strip_bom(content).len() < content.len(),
             "the message begins with a byte-order mark, which is signed with it",
         ),
-        (wide, "the message is UTF-16, and is signed as it is: the signature is not valid for its UTF-8 form"),
+        (is_utf16, "the message is UTF-16, and is signed as it is: the signature is not valid for its UTF-8 form"),
         (content.ends_with(b"\n"), "the message ends with a newline, which is signed with it"),
         (
             content.windows(2).any(|pair| pair == b"\r\n"),
@@ -295,7 +296,7 @@ pub fn signature_lines(signed: &Signed) -> Vec<String> {
 
 /// Returns the signature in the format that `ecrecover` and wallet libraries expect.
 pub fn ethereum(signed: &Signed) -> Option<String> {
-    signed.ethereum_signature().map(|whole| format!("0x{}", hex::encode(whole)))
+    signed.ethereum_signature().map(|signature_with_v| format!("0x{}", hex::encode(signature_with_v)))
 }
 
 /// A signature as a JSON object.

@@ -161,11 +161,11 @@ impl Create {
         let card = BoundCard::new(client.profile(), id, card_on_stdin()?, self.subject)?;
         let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
         let prepared = store.prepare(client, params.note(&note).request_id(id), request_id)?;
-        let given = store.finish(&prepared, client.tokenize(&prepared.intent, &card).await)?;
-        let status = if given.created { "new" } else { "existing" };
-        let fields = vec![field("token", format!("{} ({status})", given.token))];
-        let document = json!({ "token": given.token.as_str(), "created": given.created });
-        Ok(render(&domain, &id, &given.by, fields, document))
+        let issued = store.finish(&prepared, client.tokenize(&prepared.intent, &card).await)?;
+        let status = if issued.created { "new" } else { "existing" };
+        let fields = vec![field("token", format!("{} ({status})", issued.token))];
+        let document = json!({ "token": issued.token.as_str(), "created": issued.created });
+        Ok(render(&domain, &id, &issued.by, fields, document))
     }
 }
 

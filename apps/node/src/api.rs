@@ -1,4 +1,5 @@
-//! The interfaces that the node serves. Each identifies the caller, and then calls the module in `features` that implements the operation.
+//! The interfaces that the node serves. Each identifies the caller, and then calls the module in `features` that
+//! implements the operation.
 
 pub mod console;
 pub mod grpc;

@@ -69,10 +69,10 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
     let StartupBundle { bundle, begin } = startup_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
     let roster = Arc::new(bundle.roster().clone());
-    let own = startup_bundle::own_roster_node(&config, &bundle)?.clone();
+    let roster_entry = startup_bundle::own_roster_node(&config, &bundle)?.clone();
     startup_bundle::check_cluster(&config, &bundle)?;
     let tls = Tls::load(&config.tls)?;
-    if !own.has_tls_key(&tls.spki_sha256()?) {
+    if !roster_entry.has_tls_key(&tls.spki_sha256()?) {
         bail!(
             "the key of {} is not the one that the roster names for `{}` in bundle {}: put that key in place. If the \
              TLS key was renewed since, restore a copy of the disk from after the renewal, or replace the node \
@@ -83,13 +83,17 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
         );
     }
     // Start even if the check fails. The clock may be wrong, and a reload can replace a certificate.
-    if let Err(fault) = tls.check(&roster, &own) {
+    if let Err(fault) = tls.check(&roster, &roster_entry) {
         tracing::error!(fault = format!("{fault:#}"), "peers and clients will refuse this node");
     }
     let metrics = Arc::new(Metrics::default());
     let hsm: Arc<dyn Hsm> = Arc::new(MeteredHsm::new(writable.connect_hsm(&config)?, metrics.clone()));
-    if hsm.identity() != own.identity {
-        bail!("the identity key in the HSM is not the one that the roster names for `{}`; check that [hsm] selects this node's HSM", config.name);
+    if hsm.identity() != roster_entry.identity {
+        bail!(
+            "the identity key in the HSM is not the one that the roster names for `{}`; check that [hsm] selects \
+             this node's HSM",
+            config.name
+        );
     }
     let unverified = log_check::verify_tail(&*store, &config, &hsm.identity())?;
     let (boot, earlier_starts) = start_incarnation(&config, &*store, &*hsm, &bundle, begin).await?;
@@ -146,7 +150,7 @@ async fn start_incarnation(
     store: &dyn Store,
     hsm: &dyn Hsm,
     bundle: &Bundle,
-    begin: Option<(Write, Option<Vec<u8>>)>,
+    first_bundle: Option<(Write, Option<Vec<u8>>)>,
 ) -> anyhow::Result<(BootIdentity, Vec<Start>)> {
     let incarnation = Incarnation(store.incarnation()?.0 + 1);
     let uncertified = uncertified(config, incarnation);
@@ -161,14 +165,14 @@ async fn start_incarnation(
             version: env!("CARGO_PKG_VERSION").into(),
         },
     );
-    let mut own = peer_record(store, &config.name)?;
-    let earlier = own.starts();
-    own.record_start(boot.start());
-    let own = Write::PeerState { node: config.name.clone(), state: own.encode_to_vec() };
-    let (mut writes, mut entries) = (vec![Write::Incarnation(incarnation), own], vec![entry]);
+    let mut own_record = peer_record(store, &config.name)?;
+    let earlier = own_record.starts();
+    own_record.record_start(boot.start());
+    let own_record = Write::PeerState { node: config.name.clone(), state: own_record.encode_to_vec() };
+    let (mut writes, mut entries) = (vec![Write::Incarnation(incarnation), own_record], vec![entry]);
     writes.extend(state_sync::begin(bundle.roster(), &config.name));
-    if let Some((begin, envelope)) = begin {
-        writes.push(begin);
+    if let Some((first_bundle, envelope)) = first_bundle {
+        writes.push(first_bundle);
         let first_bundle_entry = |envelope| boot.log_entry(now(), EventBody::Bundle(BundleEvent::Pinned { envelope }));
         entries.extend(envelope.map(first_bundle_entry));
     }

@@ -104,24 +104,24 @@ pub struct Config {
 pub struct Wrap {
     /// The minimum delay before a KEK version is destroyed. The default is `24h`, and the maximum is `30d`.
     #[serde(default)]
-    pub destroy_delay_min: DelayMin,
+    pub destroy_delay_min: MinDestroyDelay,
 }
 
 /// A duration such as `24h`, at most 30 days.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
-pub struct DelayMin {
+pub struct MinDestroyDelay {
     /// In milliseconds.
     pub ms: u64,
 }
 
-impl Default for DelayMin {
+impl Default for MinDestroyDelay {
     fn default() -> Self {
         Self { ms: DESTROY_DELAY_MIN_MS }
     }
 }
 
-impl TryFrom<String> for DelayMin {
+impl TryFrom<String> for MinDestroyDelay {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -353,7 +353,8 @@ impl Log {
                  `tally_node=debug`"
             );
         }
-        // cryptoki logs an error for each mechanism that it has no name for. The NATS client would log its credentials, and the PostgreSQL client would log every query parameter.
+        // cryptoki logs an error for each mechanism that it has no name for. The NATS client would log its credentials,
+        // and the PostgreSQL client would log every query parameter.
         EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,tokio_postgres=off,{TRACE}=off"))
             .context("`log.level` is not a valid log filter")
     }
@@ -435,13 +436,13 @@ impl Config {
     }
 }
 
-/// Extensions that mark a value as a path even if the file does not exist. A PKCS#11 module writes its log later, and a missing
-/// configuration must be reported where it was expected.
+/// Extensions that mark a value as a path even if the file does not exist. A PKCS#11 module writes its log later, and a
+/// missing configuration must be reported where it was expected.
 const FILE_EXTENSIONS: [&str; 11] = ["cfg", "conf", "db", "ini", "json", "log", "out", "sql", "toml", "txt", "xml"];
 
 /// Whether the value of a module's environment variable is a path. `softhsm2.conf`, `standby/conf` and names of
-/// existing files beside the configuration are paths. Values such as `1`, `Y` and `all`, which nShield HSMs use, are not, nor is a
-/// host's address or name, with or without a scheme.
+/// existing files beside the configuration are paths. Values such as `1`, `Y` and `all`, which nShield HSMs use, are
+/// not, nor is a host's address or name, with or without a scheme.
 fn is_path(base: &Path, value: &Path) -> bool {
     let text = value.to_string_lossy();
     let has_file_extension =

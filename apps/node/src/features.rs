@@ -1,8 +1,9 @@
 //! The node's features. Each folder holds one feature's state, requests, gossip and background work.
 //!
 //! A feature's functions take its context, such as [`kek::KekContext`]. The context has the feature's state, and a
-//! handle to each other feature that it uses. It dereferences to `Core`, the state that all features share, or to `Pipeline`, which adds the state of requests in progress. `Node::load` builds all
-//! contexts, and so lists the dependencies.
+//! handle to each other feature that it uses. It dereferences to `Core`, the state that all features share, or to
+//! `Pipeline`, which adds the state of requests in progress. `Node::load` builds all contexts, and so lists the
+//! dependencies.
 
 pub mod activity;
 pub mod backup;

@@ -131,8 +131,8 @@ fn main() -> ExitCode {
             // Print the error and all its causes on one line, so that the log stays machine-readable.
             let line = format!("tallyd: {error:#}\n");
             let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
-            let is_pin = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
-            if is_pin { ExitCode::from(EXIT_PIN_REFUSED) } else { ExitCode::FAILURE }
+            let is_pin_refused = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
+            if is_pin_refused { ExitCode::from(EXIT_PIN_REFUSED) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -202,9 +202,10 @@ fn start(args: &Args) -> anyhow::Result<()> {
 
 /// Records or withdraws the operator's consent to a change of nodes. Opens neither the store nor the HSM.
 fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
-    let mut all: Vec<_> = args.accept_node.iter().map(|seat| Consent::NodeAssignment(Box::new(seat.clone()))).collect();
-    if let [faulty, report] = args.accept_voting[..] {
-        all.push(Consent::Voting(Tolerance { faulty, restored: report }));
+    let mut all: Vec<_> =
+        args.accept_node.iter().map(|assignment| Consent::NodeAssignment(Box::new(assignment.clone()))).collect();
+    if let [faulty, restored_count] = args.accept_voting[..] {
+        all.push(Consent::Voting(Tolerance { faulty, restored: restored_count }));
     }
     all.iter().try_for_each(|consent| match args.withdraw {
         true => print_line(&tally_node::withdraw_change(config, consent)?),

@@ -81,7 +81,7 @@ pub trait Work: Sized + Send {
     fn work(
         self,
         ctx: &Arc<Self::Context>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> impl Future<Output = Result<Self::Response, Refusal>> + Send;
 
@@ -92,7 +92,8 @@ pub trait Work: Sized + Send {
 }
 
 /// Carries out a client's request. `admit` checks it and asks policy; its last argument is the stored result, if the
-/// same intent was completed before. `admit` is dropped as soon as the decision is made, which also drops any secret input that it owns.
+/// same intent was completed before. `admit` is dropped as soon as the decision is made, which also drops any secret
+/// input that it owns.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.
@@ -103,11 +104,11 @@ pub async fn run<W: Work>(
 ) -> Result<W::Response, Refusal> {
     let ctx = &request.ctx.clone();
     let stages = async {
-        let intent = request.opened.intent();
+        let intent = request.verified.intent();
         let guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
         deadline::check()?;
         let _action_lock = W::prepare(feature, intent).await;
-        let previous_result = request.or_log(request::stored_result(ctx, &request.opened)).await?;
+        let previous_result = request.or_log(request::stored_result(ctx, &request.verified)).await?;
         // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
         // batch, so only the owner may serve it.
         if previous_result.is_some() {
@@ -119,10 +120,10 @@ pub async fn run<W: Work>(
             return Ok(response);
         }
         let (permit, work) = decide::<W>(feature, &request, previous_result.as_deref(), admit).await?;
-        let (started, unlogged) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
-        let was_approved = !started.approvals().is_empty();
+        let (cleared, unlogged) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
+        let was_approved = !cleared.approvals().is_empty();
         let running = RunningRequest { request, previous_result, unlogged, was_approved, guard: Arc::new(guard) };
-        let refusal = match work.work(feature, started, &running).await {
+        let refusal = match work.work(feature, cleared, &running).await {
             Err(refusal) if W::is_refusal(refusal.reason) => refusal,
             outcome => return outcome,
         };
@@ -135,14 +136,14 @@ pub async fn run<W: Work>(
 /// denials are logged.
 async fn decide<W: Work>(
     feature: &W::Context,
-    Request { ctx, opened, origin }: &Request,
+    Request { ctx, verified, origin }: &Request,
     previous_result: Option<&[u8]>,
     mut admit: impl FnMut(&W::Context, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
 ) -> Admitted<W> {
     let admitted = if W::Operation::SUPPORTS_APPROVAL {
-        approval::decide_with_approvals(ctx, opened, |opened| admit(feature, opened, previous_result)).await
+        approval::decide_with_approvals(ctx, verified, |verified| admit(feature, verified, previous_result)).await
     } else {
-        admit(feature, opened.clone(), previous_result)
+        admit(feature, verified.clone(), previous_result)
     };
     // A completed request cannot become pending again, so a denial now is final.
     let may_need_approval = W::Operation::SUPPORTS_APPROVAL && previous_result.is_none();
@@ -151,14 +152,16 @@ async fn decide<W: Work>(
         // A follower's state may be stale, so the owner replica decides again.
         Err(refusal) if ctx.replication.is_follower() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
-        Err(refusal) if may_need_approval => Err(approval::queue_or_refuse(ctx, opened, origin.clone(), refusal).await),
-        Err(refusal) => Err(decisions::log_refusal(ctx, opened, origin.clone(), refusal).await),
+        Err(refusal) if may_need_approval => {
+            Err(approval::queue_or_refuse(ctx, verified, origin.clone(), refusal).await)
+        }
+        Err(refusal) => Err(decisions::log_refusal(ctx, verified, origin.clone(), refusal).await),
     }
 }
 
 /// Logs the policy decision, unless that is deferred to the final write. Then reserves budget on every matching limit.
 async fn reserve_limits<A: Operation>(
-    Request { ctx, opened, origin }: &Request,
+    Request { ctx, verified, origin }: &Request,
     permit: Permit<A>,
     log: LogPermit,
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
@@ -170,12 +173,12 @@ async fn reserve_limits<A: Operation>(
         let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
         return Ok((permit.start_uncharged()?, Some(unlogged)));
     }
-    home::log_permit(ctx, opened, origin.clone(), work, &summary).await?;
-    let clearance = match home::certify(ctx, opened, work, permit.operation().home_facts()).await {
+    home::log_permit(ctx, verified, origin.clone(), work, &summary).await?;
+    let clearance = match home::certify(ctx, verified, work, permit.operation().home_facts()).await {
         Ok(clearance) => clearance,
-        Err(refusal) => return Err(home::log_refusal(ctx, opened, origin.clone(), refusal, work).await),
+        Err(refusal) => return Err(home::log_refusal(ctx, verified, origin.clone(), refusal, work).await),
     };
-    home::log_budget_available(ctx, opened, origin, work, &summary).await?;
+    home::log_budget_available(ctx, verified, origin, work, &summary).await?;
     Ok((permit.start(clearance)?, None))
 }
 
@@ -189,9 +192,9 @@ pub async fn join<W: Work>(
     request: &Request,
     admit: impl FnOnce(&W::Context, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
 ) -> Result<ClearedPermit<W::Operation>, Refusal> {
-    let Request { ctx, opened, origin } = request;
-    let (permit, _) = request.or_log(admit(feature, opened.clone(), None)).await?;
-    home::log_permit(ctx, opened, origin.clone(), permit.work(), &permit.summary(&ctx.bundle())).await?;
-    approval::store_approvals(ctx, opened, permit.approvals()).await?;
+    let Request { ctx, verified, origin } = request;
+    let (permit, _) = request.or_log(admit(feature, verified.clone(), None)).await?;
+    home::log_permit(ctx, verified, origin.clone(), permit.work(), &permit.summary(&ctx.bundle())).await?;
+    approval::store_approvals(ctx, verified, permit.approvals()).await?;
     permit.start_uncharged()
 }

@@ -59,8 +59,8 @@ macro_rules! extends {
 }
 pub(crate) use extends;
 
-/// The node's handles to its store, HSM and peers, and the cached state that requests and write batches are checked against. Any
-/// other state belongs to a feature.
+/// The node's handles to its store, HSM and peers, and the cached state that requests and write batches are checked
+/// against. Any other state belongs to a feature.
 pub struct Core {
     /// Configuration.
     pub config: Config,
@@ -89,7 +89,8 @@ pub struct Core {
     pub freezes: Freezes,
     /// Cache of the reservations in limit buckets.
     pub buckets: BucketCache,
-    /// Tracks which peers have sent each quorum certificate that was signed under an earlier roster. Such a certificate is accepted once enough current nodes vouch for it.
+    /// Tracks which peers have sent each quorum certificate that was signed under an earlier roster. Such a certificate
+    /// is accepted once enough current nodes vouch for it.
     pub vouchers: Vouchers,
     /// What peers have signed about their own state. Also whether a peer has proof that this node was restored from an
     /// older copy.
@@ -144,8 +145,8 @@ impl Core {
     /// Calls `read` with this node's record of a key, whether it is an HSM key or a threshold key.
     pub fn with_key<T>(&self, name: &KeyName, read: impl FnOnce(KeyView<'_>) -> T) -> T {
         match (self.hsm_keys.get(name), self.keys.get(name)) {
-            (Some(held), _) => read(KeyView::Hsm(&held.record)),
-            (None, Some(held)) => read(KeyView::Threshold(&held.record)),
+            (Some(entry), _) => read(KeyView::Hsm(&entry.record)),
+            (None, Some(entry)) => read(KeyView::Threshold(&entry.record)),
             (None, None) => read(KeyView::None),
         }
     }

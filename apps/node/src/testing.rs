@@ -56,7 +56,7 @@ pub fn deadline(header: &str) -> Option<Duration> {
 /// The node or client of the roster that owns a TLS certificate, and the fingerprint of the certificate's key; that is
 /// empty if the certificate names neither.
 pub fn caller(certificate: &[u8], roster: &Roster) -> (Option<NodeName>, Option<ClientId>, String) {
-    let caller = Caller::of(certificate);
+    let caller = Caller::from_certificate(certificate);
     let (node, client) = (caller.node(roster), caller.client(roster));
     (node.map(|node| node.name.clone()), client.map(|client| client.id.clone()), caller.key().to_owned())
 }

@@ -146,7 +146,8 @@ impl Timings {
     #[cfg(debug_assertions)]
     const TEST: Self = {
         let period = Duration::from_millis(500);
-        // As long as a call to a peer may take, so that a peer counts as unreachable only when the call itself times out.
+        // As long as a call to a peer may take, so that a peer counts as unreachable only when the call itself times
+        // out.
         let peer_timeout = Duration::from_secs(5);
         Self {
             // Each round signs and verifies a heartbeat for every peer, which is most of the work of an idle cluster.

@@ -17,7 +17,7 @@ use tally_mpc::{
     Keygen, KeygenOutput, Offline, Outgoing, Progress, Protocol, Reshare, ResharePlan, SessionContext, SessionId,
     SignInput,
 };
-use tally_recovery::{Backup, Decryptor, Kind, RecoveryKey, share};
+use tally_recovery::{Backup, BackupKind, Decryptor, RecoveryKey, share};
 
 const NAME: &str = "canary";
 
@@ -31,17 +31,19 @@ pub fn rehearse(
     let record = generate_key(scheme, sandbox, key)?;
     let mut restored = BTreeMap::new();
     for (party, node) in record.threshold.parties().zip(&record.participants).take(record.threshold.t().into()) {
-        let backup = sandbox.read(&share::label(Kind::Share, &record, node).file_name(key.id()))?;
+        let backup = sandbox.read(&share::label(BackupKind::Share, &record, node).file_name(key.id()))?;
         restored.insert(party, check::decrypt_share(&backup, decryptor)?);
     }
     let dealers = restored.keys().map(|party| (*party, *party)).collect();
     let plan = ResharePlan { from: record.clone(), to: record.threshold, dealers };
     let id = session(Protocol::Reshare, &record);
     let start = |me| {
-        let (machine, first) = Reshare::start(plan.clone(), me, restored.get(&me), id, &mut rand::rng())?;
-        Ok((machine.context("a party receives no share in the canary reshare")?, first))
+        let (state_machine, first_messages) =
+            Reshare::start(plan.clone(), me, restored.get(&me), id, &mut rand::rng())?;
+        Ok((state_machine.context("a party receives no share in the canary reshare")?, first_messages))
     };
-    let shares = run(record.threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes))?;
+    let shares =
+        run(record.threshold.parties(), start, |state_machine, from, bytes| state_machine.message(from, bytes))?;
     sign(&record, &shares)?;
     Ok(format!("2 of 3 shares restored and reshared; they sign under {}", hex::encode(&record.public_key)))
 }
@@ -66,8 +68,9 @@ fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyho
     };
     let id = session(Protocol::Keygen, &record);
     let start = |me| Ok(Keygen::start(scheme, threshold, me, id, &mut rand::rng())?);
-    let outputs =
-        run(threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes, &mut rand::rng()))?;
+    let outputs = run(threshold.parties(), start, |state_machine, from, bytes| {
+        state_machine.message(from, bytes, &mut rand::rng())
+    })?;
     for (party, KeygenOutput { share, public_key, public_shares, chain_code, transcript }) in outputs {
         record = KeyRecord { public_key, public_shares, chain_code, transcript, ..record };
         let draft = share::draft(&record, record.node(party).context("a party has no name")?, share.bare().scalar());
@@ -82,11 +85,11 @@ fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyh
     let share = |me| shares.get(&me).map(|output| &output.share).context("a party has no share");
     let id = session(Protocol::Sign, record);
     let start = |me| {
-        let (machine, first) = Offline::start(share(me)?, &signers, id, &mut rand::rng())?;
-        Ok(((machine, share(me)?), first))
+        let (state_machine, first_messages) = Offline::start(share(me)?, &signers, id, &mut rand::rng())?;
+        Ok(((state_machine, share(me)?), first_messages))
     };
-    let presignatures = run(signers.iter(), start, |(machine, share), from, bytes| {
-        machine.message(share, from, bytes, &mut rand::rng())
+    let presignatures = run(signers.iter(), start, |(state_machine, share), from, bytes| {
+        state_machine.message(share, from, bytes, &mut rand::rng())
     })?;
     let (message, path) = (rand::random::<[u8; 32]>().to_vec(), DerivationPath::parse("m/0/1")?);
     let input = SignInput { message, path, merkle_root: None, entropy: Digest(rand::random()) };
@@ -111,21 +114,24 @@ fn run<M, O>(
     start: impl Fn(PartyIndex) -> anyhow::Result<(M, Vec<Outgoing>)>,
     step: impl Fn(&mut M, PartyIndex, &[u8]) -> Result<Progress<O>, tally_mpc::Fault>,
 ) -> anyhow::Result<BTreeMap<PartyIndex, O>> {
-    let (mut machines, mut queue, mut outputs) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
+    let (mut state_machines, mut queue, mut outputs) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
     for party in parties {
-        let (machine, first) = start(party)?;
-        machines.insert(party, machine);
-        queue.extend(first.into_iter().map(|message| (party, message)));
+        let (state_machine, first_messages) = start(party)?;
+        state_machines.insert(party, state_machine);
+        queue.extend(first_messages.into_iter().map(|message| (party, message)));
     }
     while let Some((from, Outgoing { to, bytes })) = queue.pop_front() {
-        let more =
-            match step(machines.get_mut(&to).context("a message is addressed to an unknown party")?, from, &bytes)? {
-                Progress::Wait(more) => more,
-                Progress::Done(more, output) => {
-                    outputs.insert(to, output);
-                    more
-                }
-            };
+        let more = match step(
+            state_machines.get_mut(&to).context("a message is addressed to an unknown party")?,
+            from,
+            &bytes,
+        )? {
+            Progress::Wait(more) => more,
+            Progress::Done(more, output) => {
+                outputs.insert(to, output);
+                more
+            }
+        };
         queue.extend(more.into_iter().map(|message| (to, message)));
     }
     Ok(outputs)

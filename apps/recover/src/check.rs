@@ -1,8 +1,8 @@
 //! Decrypts backups and checks their contents. All commands share this code.
 //!
 //! Each backup file has a label: an unencrypted header with its kind, node, key name and version. A share is backed up
-//! in two files: `Kind::Share` holds the encrypted secret, and `Kind::Certificate` holds the quorum certificate over
-//! the key record. A `Decryptor` gives access to the private half of the recovery key.
+//! in two files: `BackupKind::Share` holds the encrypted secret, and `BackupKind::Certificate` holds the quorum
+//! certificate over the key record. A `Decryptor` gives access to the private half of the recovery key.
 
 use crate::custody::Custody;
 use anyhow::{Context as _, ensure};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_medium::BackupDir;
 use tally_mpc::BareShare;
-use tally_recovery::{Backup, Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Backup, BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 
 /// Decrypts a share, and checks it against the public share in its key record.
 pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareShare, RecoveryError> {
@@ -23,12 +23,12 @@ pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareS
 /// returns.
 pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
     let Label { kind, node, name, version, .. } = &backup.label;
-    if *kind == Kind::Share {
+    if *kind == BackupKind::Share {
         decrypt_share(backup, decryptor)?;
         return Ok(format!("the share of {node} in `{name}`, epoch {version}, matches its public share"));
     }
     backup.open(decryptor)?;
-    if *kind == Kind::Certificate {
+    if *kind == BackupKind::Certificate {
         let (record, KeyCertificate { signed_records: statements }) =
             (share::record(backup)?, share::certificate(backup)?);
         let signed = statements.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
@@ -39,13 +39,13 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
 }
 
 /// Returns the readable backups of one kind.
-pub fn backups_of_kind(backup_dir: &BackupDir, kind: Kind) -> anyhow::Result<impl Iterator<Item = Backup>> {
+pub fn backups_of_kind(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Result<impl Iterator<Item = Backup>> {
     let names = backup_dir.list()?.into_keys().filter(move |file| file.starts_with(kind.as_str()));
     Ok(names.filter_map(|file| backup_dir.read(&file).ok()).filter(move |backup| backup.label.kind == kind))
 }
 
 /// For each public key, the latest record that has a file of this kind.
-pub fn latest_records(backup_dir: &BackupDir, kind: Kind) -> anyhow::Result<BTreeMap<Vec<u8>, KeyRecord>> {
+pub fn latest_records(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Result<BTreeMap<Vec<u8>, KeyRecord>> {
     let mut records: Vec<_> =
         backups_of_kind(backup_dir, kind)?.filter_map(|backup| share::record(&backup).ok()).collect();
     records.sort_by_key(|record| record.epoch);
@@ -58,14 +58,18 @@ pub fn owner(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label
     let given = custody.recovery_key.first().map(|file| tally_medium::read_key(file)).transpose()?;
     let backups = backup_dir.list()?.into_keys().filter_map(|file| backup_dir.read(&file).ok());
     let is_candidate =
-        |b: &Backup| b.label.kind != Kind::Grant && given.as_ref().is_none_or(|key| key.id() == b.recovery_key);
+        |b: &Backup| b.label.kind != BackupKind::Grant && given.as_ref().is_none_or(|key| key.id() == b.recovery_key);
     // Quorum certificates may have been copied here from other nodes.
-    let is_own = |backup: &Backup| !matches!(backup.label.kind, Kind::Certificate | Kind::Retirement);
-    let newest =
-        backups.filter(is_candidate).max_by_key(|backup| (is_own(backup), backup.created_at)).with_context(|| {
-            let under = if given.is_some() { " under that recovery key" } else { "" };
+    let is_node_specific =
+        |backup: &Backup| !matches!(backup.label.kind, BackupKind::Certificate | BackupKind::Retirement);
+    let newest = backups
+        .filter(is_candidate)
+        .max_by_key(|backup| (is_node_specific(backup), backup.created_at))
+        .with_context(|| {
+            let key_qualifier = if given.is_some() { " under that recovery key" } else { "" };
             format!(
-                "{} has no backup{under}: specify one node's backup directory (`backup_dir` in its configuration)",
+                "{} has no backup{key_qualifier}: specify one node's backup directory (`backup_dir` in its \
+                 configuration)",
                 backup_dir.dir().display()
             )
         })?;

@@ -96,9 +96,9 @@ impl Custody {
             key.check_recovery_share(&share, recovery_shares).with_context(|| file.display().to_string())?;
             recovery_shares.push(share);
         }
-        let tokens = self.hsms.connect()?;
+        let offline_hsms = self.hsms.connect()?;
         let each = keys.iter().zip(shares_by_key).map(|((node, key), recovery_shares)| {
-            unlock(node, key, recovery_shares, &tokens).with_context(|| format!("the recovery key of {node}"))
+            unlock(node, key, recovery_shares, &offline_hsms).with_context(|| format!("the recovery key of {node}"))
         });
         each.collect()
     }

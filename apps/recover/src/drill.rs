@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use tally_domain::{Digest, KeyName, Scheme, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{Decryptor, Kind, Label, RecoveryError, RecoveryKey, share};
+use tally_recovery::{BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
@@ -173,10 +173,14 @@ fn check_files(
             Err(error) => report.add(file, None, Err(error.into())),
         }
     }
-    let (certified, retired) =
-        (check::latest_records(backup_dir, Kind::Certificate)?, check::latest_records(backup_dir, Kind::Retirement)?);
+    let (certified, retired) = (
+        check::latest_records(backup_dir, BackupKind::Certificate)?,
+        check::latest_records(backup_dir, BackupKind::Retirement)?,
+    );
     for record in certified.values().filter(|record| !retired.contains_key(&record.public_key)) {
-        if record.party(&owner.node).is_some() && !decrypted.contains(&share::label(Kind::Share, record, &owner.node)) {
+        if record.party(&owner.node).is_some()
+            && !decrypted.contains(&share::label(BackupKind::Share, record, &owner.node))
+        {
             let missing = anyhow!(
                 "the backup directory has no share for epoch {} of this key: see `tally recovery status`",
                 record.epoch.0
@@ -186,7 +190,7 @@ fn check_files(
     }
     let known_keys: BTreeSet<_> =
         certified.values().chain(retired.values()).map(|record| &record.name).chain(abandoned).collect();
-    for name in check::latest_records(backup_dir, Kind::Share)?
+    for name in check::latest_records(backup_dir, BackupKind::Share)?
         .values()
         .map(|record| &record.name)
         .filter(|name| !known_keys.contains(name))

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use tally_domain::key::KeyRecord;
 use tally_domain::{DerivationPath, Digest, KeyName, NodeName, SecretBytes};
 use tally_medium::BackupDir;
-use tally_recovery::{Backup, Kind, RecoveryError, share};
+use tally_recovery::{Backup, BackupKind, RecoveryError, share};
 
 /// `tally-recover export`
 #[derive(Debug, clap::Args)]
@@ -49,7 +49,7 @@ impl Export {
         self.out.iter().try_for_each(|file| check_new(file))?;
         let found = self.choose()?;
         let ShareSet { record, shares } = &found;
-        let (public_key, address) = wallet::public(record, &DerivationPath::default(), self.testnet)?;
+        let (public_key, address) = wallet::public_key_and_address(record, &DerivationPath::default(), self.testnet)?;
         let files: Vec<_> = shares.values().map(|(backup, _)| backup.file_name()).collect();
         let mut lines = vec![format!(
             "key {} of cluster {}: {}, epoch {}",
@@ -59,7 +59,7 @@ impl Export {
         lines.extend(address.iter().map(|address| format!("  address     {address}")));
         let mut children = Vec::new();
         for path in &self.path {
-            let (key, address) = wallet::public(record, path, self.testnet)?;
+            let (key, address) = wallet::public_key_and_address(record, path, self.testnet)?;
             lines.push(format!("  {:<11} {}", path.to_string(), address.as_ref().unwrap_or(&key)));
             children.push(json!({ "path": path.to_string(), "public_key": key, "address": address }));
         }
@@ -85,11 +85,12 @@ impl Export {
 
     fn find(&self) -> anyhow::Result<Vec<ShareSet>> {
         let mut backups = Vec::new();
-        let is_wanted = |backup: &Backup| backup.label.kind == Kind::Share && backup.label.name == self.key.as_str();
+        let is_wanted =
+            |backup: &Backup| backup.label.kind == BackupKind::Share && backup.label.name == self.key.as_str();
         for path in &self.backups {
             let backup_dir = BackupDir::at(if path.is_dir() { path } else { folder_of(path) });
             let matching: Vec<_> = if path.is_dir() {
-                check::backups_of_kind(&backup_dir, Kind::Share)?.filter(is_wanted).collect()
+                check::backups_of_kind(&backup_dir, BackupKind::Share)?.filter(is_wanted).collect()
             } else {
                 Some(tally_medium::read_backup(path)?).into_iter().filter(is_wanted).collect()
             };

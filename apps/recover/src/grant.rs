@@ -10,7 +10,7 @@ use anyhow::ensure;
 use serde_json::json;
 use std::path::PathBuf;
 use tally_medium::BackupDir;
-use tally_recovery::{Backup, Kind, Label, share};
+use tally_recovery::{Backup, BackupKind, Label, share};
 
 /// `tally-recover grant`
 #[derive(Debug, clap::Args)]
@@ -37,18 +37,19 @@ impl Grant {
     /// Creates the grant. A damaged file does not block the others, but causes a non-zero exit code.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         check_new(&self.out)?;
-        let (machine, backup_dir) = (tally_medium::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
+        let (restore_request_key, backup_dir) =
+            (tally_medium::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
-            id.eq_ignore_ascii_case(&machine.id().to_string()),
+            id.eq_ignore_ascii_case(&restore_request_key.id().to_string()),
             "{} is not the request with that ID, and may have been substituted: confirm the ID with the operator",
             self.request.display()
         );
         let (Label { cluster, node, .. }, key) = check::owner(&backup_dir, &self.custody)?;
         let decryptor = self.custody.unlock_key(&node, &key)?;
         let (certified, retired) = (
-            check::latest_records(&backup_dir, Kind::Certificate)?,
-            check::latest_records(&backup_dir, Kind::Retirement)?,
+            check::latest_records(&backup_dir, BackupKind::Certificate)?,
+            check::latest_records(&backup_dir, BackupKind::Retirement)?,
         );
         // The new machine gets no share of an earlier epoch or of a retired key.
         let is_obsolete = |backup: &Backup| {
@@ -71,8 +72,9 @@ impl Grant {
             };
             faults.extend(add().err().map(|error| format!("{file}: {}", error_text(&error))));
         }
-        let sealed = Backup::seal(grant.to_draft(cluster, node.clone()), &machine, now(), &mut rand::rng())?;
-        tally_medium::write_new(&self.out, sealed.to_text().as_bytes())?;
+        let encrypted_grant =
+            Backup::seal(grant.to_draft(cluster, node.clone()), &restore_request_key, now(), &mut rand::rng())?;
+        tally_medium::write_new(&self.out, encrypted_grant.to_text().as_bytes())?;
         let out = self.out.display();
         let mut lines: Vec<_> = faults.iter().map(|fault| format!("FAILED {fault}")).collect();
         lines.push(format!(

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::hsm_backup::{self, Machine, Manifest, Reader};
-use tally_recovery::{Backup, Decryptor, Kind, RecoveryError};
+use tally_recovery::{Backup, BackupKind, Decryptor, RecoveryError};
 
 /// One node's HSM key backups under one recovery key.
 pub struct HsmBackups<'a> {
@@ -38,12 +38,12 @@ impl<'a> HsmBackups<'a> {
     /// Reads the manifests. Unreadable files count as missing.
     pub fn read(backup_dir: &'a BackupDir, node: &NodeName, decryptor: &'a dyn Decryptor) -> anyhow::Result<Self> {
         let (mut files, mut labels, mut manifests) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let is_ours = |b: &Backup| {
+        let matches_node_and_key = |b: &Backup| {
             hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == *node && b.recovery_key == decryptor.id()
         };
         for file in backup_dir.list()?.into_keys() {
-            let Some(backup) = backup_dir.read(&file).ok().filter(is_ours) else { continue };
-            if backup.label.kind == Kind::Manifest {
+            let Some(backup) = backup_dir.read(&file).ok().filter(matches_node_and_key) else { continue };
+            if backup.label.kind == BackupKind::Manifest {
                 manifests.push(Manifest::verify(&backup).context(file)?);
             } else {
                 labels.extend(
@@ -91,9 +91,9 @@ impl<'a> HsmBackups<'a> {
 
 /// Checks the key that a file belongs to, or all keys for a manifest.
 pub fn verify(backup: &Backup, backup_dir: &BackupDir, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
-    let (mut backups, all) =
-        (HsmBackups::read(backup_dir, &backup.label.node, decryptor)?, backup.label.kind == Kind::Manifest);
-    let names = if all {
+    let (mut backups, is_manifest) =
+        (HsmBackups::read(backup_dir, &backup.label.node, decryptor)?, backup.label.kind == BackupKind::Manifest);
+    let names = if is_manifest {
         // Check this manifest's own files, even if a later machine's files are also present.
         let (machine, Manifest { created_at, keys, .. }) = Manifest::verify(backup)?;
         backups.keys = keys.into_iter().map(|(name, file)| (name, (file, machine.clone(), created_at))).collect();
@@ -104,7 +104,7 @@ pub fn verify(backup: &Backup, backup_dir: &BackupDir, decryptor: &dyn Decryptor
     let mut lines = Vec::new();
     for name in names {
         let result = backups.check(&name)?;
-        if !all && !result.files.contains(&backup.digest()) {
+        if !is_manifest && !result.files.contains(&backup.digest()) {
             bail!(RecoveryError::NoManifest { key: name });
         }
         ensure!(result.is_complete, "{}. Run `tally recovery status` to see how to fix this", result.text);

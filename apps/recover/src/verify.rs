@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use tally_domain::DerivationPath;
 use tally_domain::key::KeyRecord;
 use tally_medium::BackupDir;
-use tally_recovery::{Kind, Label, RecoveryError, hsm_backup, share};
+use tally_recovery::{BackupKind, Label, RecoveryError, hsm_backup, share};
 
 /// `tally-recover verify`
 #[derive(Debug, clap::Args)]
@@ -35,7 +35,7 @@ impl Verify {
         ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
         let (backup, backup_dir) = (tally_medium::read_backup(&self.file)?, BackupDir::at(folder_of(&self.file)));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
-        let record = (*kind == Kind::Share).then(|| share::record(&backup)).transpose()?;
+        let record = (*kind == BackupKind::Share).then(|| share::record(&backup)).transpose()?;
         let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;
         let decryptor = self.custody.unlock_key(node, &self.custody.key(backup.recovery_key, &backup_dir)?)?;
         let summary = if hsm_backup::is_hsm_backup(*kind) {
@@ -43,7 +43,9 @@ impl Verify {
         } else {
             check::file(&backup, &*decryptor)?
         };
-        let public = record.map(|record| wallet::public(&record, &DerivationPath::default(), false)).transpose()?;
+        let public = record
+            .map(|record| wallet::public_key_and_address(&record, &DerivationPath::default(), false))
+            .transpose()?;
         let (public_key, address) = public.map_or((None, None), |(key, address)| (Some(key), address));
         let mut lines = vec![format!("yes: {summary}"), format!("  sha256      {}", backup.digest())];
         lines.push(format!("  made        {}", backup.created_at));
@@ -67,7 +69,7 @@ impl Verify {
 /// Whether the backup directory has the quorum certificate for this key record. Fails if the directory has a
 /// certificate for a later epoch of the key, because the share is then obsolete.
 fn is_certified(record: &KeyRecord, backup_dir: &BackupDir) -> anyhow::Result<bool> {
-    match check::latest_records(backup_dir, Kind::Certificate)?.remove(&record.public_key) {
+    match check::latest_records(backup_dir, BackupKind::Certificate)?.remove(&record.public_key) {
         Some(latest) if latest.epoch > record.epoch => {
             bail!(RecoveryError::OlderEpoch { key: latest.name, found: record.epoch.0, current: latest.epoch.0 })
         }

@@ -17,7 +17,11 @@ const DESCRIPTOR_CHARS: &str =
     "0123456789()[],'/*abcdefgh@:$%{}IJKLMNOPQRSTUVWXYZ&+-.;<=>?!^_|~ijklmnopqrstuvwxyzABCDEFGH`#\"\\ ";
 
 /// The public key at a path as nodes show it, and its address if the scheme has one.
-pub fn public(record: &KeyRecord, path: &DerivationPath, testnet: bool) -> anyhow::Result<(String, Option<String>)> {
+pub fn public_key_and_address(
+    record: &KeyRecord,
+    path: &DerivationPath,
+    testnet: bool,
+) -> anyhow::Result<(String, Option<String>)> {
     let key = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, path)?.public_key;
     let network = if testnet { BitcoinNetwork::Test } else { BitcoinNetwork::Main };
     let address = match record.scheme {
@@ -29,9 +33,9 @@ pub fn public(record: &KeyRecord, path: &DerivationPath, testnet: bool) -> anyho
 }
 
 /// Lines of `name: value`.
-struct Text(Zeroizing<String>);
+struct KeyFileText(Zeroizing<String>);
 
-impl Text {
+impl KeyFileText {
     fn line(&mut self, name: &str, value: &str) {
         self.0.extend([name, ": ", value, "\n"]);
     }
@@ -57,14 +61,14 @@ pub fn file(
     paths: &[DerivationPath],
     testnet: bool,
 ) -> anyhow::Result<SecretBytes> {
-    let mut text = Text(Zeroizing::new(String::with_capacity((paths.len() + 2) * SECTION_BYTES)));
+    let mut text = KeyFileText(Zeroizing::new(String::with_capacity((paths.len() + 2) * SECTION_BYTES)));
     text.0.push_str("# A whole private key. Whoever reads this file can sign with it and with all its children.\n");
     text.line("key", record.name.as_str());
     text.line("scheme", record.scheme.as_str());
     text.line("derivation", derivation(record.scheme));
     text.hex("chain-code", &record.chain_code.0);
     for path in [DerivationPath::default()].iter().chain(paths.iter().filter(|path| !path.is_root())) {
-        let (public_key, address) = public(record, path, testnet)?;
+        let (public_key, address) = public_key_and_address(record, path, testnet)?;
         text.line("\npath", &path.to_string());
         text.line("public-key", &public_key);
         address.iter().for_each(|address| text.line("address", address));
@@ -95,7 +99,7 @@ fn derivation(scheme: Scheme) -> &'static str {
 }
 
 fn secp256k1(
-    text: &mut Text,
+    text: &mut KeyFileText,
     record: &KeyRecord,
     scalar: &SecretBytes,
     path: &DerivationPath,

@@ -122,8 +122,8 @@ impl Client {
         self.call(QUERY, request, send, read).await
     }
 
-    /// Reports to every node what happened to a signed payment at the chain or bank. Returns the endpoints that did not accept it, with their
-    /// errors. The call is safe to repeat.
+    /// Reports to every node what happened to a signed payment at the chain or bank. Returns the endpoints that did not
+    /// accept it, with their errors. The call is safe to repeat.
     ///
     /// # Errors
     /// [`ClientError`] if no node accepted the report.
@@ -134,8 +134,11 @@ impl Client {
         transaction: &str,
         at: UnixMillis,
     ) -> Result<Vec<(String, ClientError)>, ClientError> {
-        if !Outcome::is_transaction(transaction) {
-            return Err(ClientError::Order { field: "transaction", want: "it must be up to 128 letters, digits and ._:/-" });
+        if !Outcome::is_valid_transaction_id(transaction) {
+            return Err(ClientError::Order {
+                field: "transaction",
+                want: "it must be up to 128 letters, digits and ._:/-",
+            });
         }
         let (profile, intent_digest) = (self.profile(), self.find_request(id).await?.intent_digest);
         let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());

@@ -69,7 +69,8 @@ impl Client {
         }
     }
 
-    /// Streams the intents whose indices are in `open` to one node. Each response removes its index from `open`, unless it is an error that a retry at another node might avoid.
+    /// Streams the intents whose indices are in `open` to one node. Each response removes its index from `open`, unless
+    /// it is an error that a retry at another node might avoid.
     async fn stream(
         &self,
         link: &Link,

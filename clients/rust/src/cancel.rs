@@ -35,7 +35,8 @@ impl Client {
         let profile = self.profile();
         let none = ClientError::Order {
             field: "action",
-            want: "a request to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled; others cannot",
+            want: "a request to sign, to reveal, to retire or destroy a key, or to change its shares can be \
+                 cancelled; others cannot",
         };
         let action = Action::CANCELLABLE.into_iter().find(|action| action.as_str() == request.action).ok_or(none)?;
         let cancellation = Cancellation {

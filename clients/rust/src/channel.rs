@@ -14,7 +14,8 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 /// The connection timeout. A node in the same region responds in milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The keep-alive interval and timeout for a quiet connection with an open call. They detect a dead server much sooner than TCP would, in about the time that another replica needs to take over.
+/// The keep-alive interval and timeout for a quiet connection with an open call. They detect a dead server much sooner
+/// than TCP would, in about the time that another replica needs to take over.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -130,7 +130,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
     pub fn sign_intent(&self, params: RequestParams) -> Result<SignedIntent, ClientError> {
-        params.seal(&self.profile)
+        params.sign(&self.profile)
     }
 
     /// Requests a signature. Repeating the call with the same intent returns the same signature.
@@ -426,7 +426,7 @@ impl Client {
                         home = self.redirect_target(&e);
                         failure = failure.or(Some(e));
                     }
-                    e if e.retry_after().is_some_and(|after| plan.shed(after)) => {
+                    e if e.retry_after().is_some_and(|after| plan.record_overload(after)) => {
                         failure = Some(more_informative(failure, e))
                     }
                     e if e.is_transient() => {

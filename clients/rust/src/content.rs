@@ -22,7 +22,9 @@ pub(crate) async fn upload(channel: &TimedChannel, intent: &Intent) -> Result<()
         let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };
         let received = service.put_content(request).await.map_err(explain)?.into_inner().received;
         if received <= offset && !piece.is_empty() {
-            return Err(Status::aborted("the node discarded the content during the upload; retry with the same request ID"));
+            return Err(Status::aborted(
+                "the node discarded the content during the upload; retry with the same request ID",
+            ));
         }
         let rest = usize::try_from(received).ok().and_then(|from| intent.content.get(from..));
         match rest.and_then(|rest| rest.chunks(UPLOAD_CHUNK_BYTES).next()) {

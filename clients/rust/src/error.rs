@@ -99,7 +99,8 @@ fn is_temporary(reason: Reason) -> bool {
 pub struct Refused {
     /// The node that answered.
     pub endpoint: String,
-    /// The reason code. For a newer code that has no [`Reason`] variant, this is a broader code, and [`Refused::exact_reason`] returns the specific one.
+    /// The reason code. For a newer code that has no [`Reason`] variant, this is a broader code, and
+    /// [`Refused::exact_reason`] returns the specific one.
     pub reason: Reason,
     /// The gRPC code that came with it.
     pub code: Code,

@@ -37,7 +37,8 @@ impl Client {
         self.call(FREEZE, request, send, response::frozen).await
     }
 
-    /// Returns the keys that a new freeze does not stop yet, because their home node, or enough share holders to sign, have not acknowledged it. The freeze is resent to those nodes until they have it.
+    /// Returns the keys that a new freeze does not stop yet, because their home node, or enough share holders to sign,
+    /// have not acknowledged it. The freeze is resent to those nodes until they have it.
     ///
     /// # Errors
     /// [`ClientError`].

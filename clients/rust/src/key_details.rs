@@ -14,7 +14,8 @@ use tally_proto::v1::key_service_client::KeyServiceClient;
 pub struct KeyDetails {
     /// The key, as [`Client::key`] returns it.
     pub key: KeyInfo,
-    /// The name of the key's purpose, as the node reports it. For a newer purpose with no enum variant, [`KeyInfo::purpose`] holds only a broader one.
+    /// The name of the key's purpose, as the node reports it. For a newer purpose with no enum variant,
+    /// [`KeyInfo::purpose`] holds only a broader one.
     pub exact_purpose: String,
 }
 

@@ -10,7 +10,8 @@ use tally_domain::{NodeName, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 
-/// A retirement or destruction that a majority of nodes has certified by voting for it. Nodes that missed the vote apply it automatically later.
+/// A retirement or destruction that a majority of nodes has certified by voting for it. Nodes that missed the vote
+/// apply it automatically later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetiredKey {
     /// The rule that permitted it; none if it was certified before this call.
@@ -41,8 +42,8 @@ impl RetiredKey {
 }
 
 impl Client {
-    /// Retires a key permanently: see [`crate::RequestParams::retire_key`]. [`RetiredKey::missing`] lists the nodes that have
-    /// not confirmed it yet.
+    /// Retires a key permanently: see [`crate::RequestParams::retire_key`]. [`RetiredKey::missing`] lists the nodes
+    /// that have not confirmed it yet.
     ///
     /// # Errors
     /// [`ClientError`]. After `APPROVALS_REQUIRED`, resend the same intent once it is approved.
@@ -52,8 +53,8 @@ impl Client {
         self.call(QUORUM_CALL, request, send, |r| retired_key(r.end)).await
     }
 
-    /// Destroys a retired key: see [`crate::RequestParams::destroy_key`]. See [`RetiredKey::missing`] for nodes that may still
-    /// hold key material for it.
+    /// Destroys a retired key: see [`crate::RequestParams::destroy_key`]. See [`RetiredKey::missing`] for nodes that
+    /// may still hold key material for it.
     ///
     /// # Errors
     /// As [`Client::retire_key`].

@@ -319,11 +319,11 @@ impl RequestParams {
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
-    pub fn seal(self, profile: &Profile) -> Result<SignedIntent, ClientError> {
+    pub fn sign(self, profile: &Profile) -> Result<SignedIntent, ClientError> {
         SignedIntent::sign(self.intent(profile)?, profile)
     }
 
-    /// Like [`RequestParams::seal`], but stops before signing, so that risk providers can attest to the request.
+    /// Like [`RequestParams::sign`], but stops before signing, so that risk providers can attest to the request.
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].

@@ -1,7 +1,7 @@
 //! Deprecated names that released programs use. They give no compiler warning, which would break programs that deny
 //! warnings. The types are re-exports, because a type alias cannot be used to import variants.
 
-use crate::{Client, ClientError, Draft, RequestParams, SignedIntent};
+use crate::{Client, ClientError, Draft, Profile, RequestParams, SignedIntent};
 use tally_domain::RequestId;
 use tally_domain::source::Attestation;
 
@@ -55,6 +55,11 @@ impl Client {
 }
 
 impl RequestParams {
+    /// Deprecated name of [`Self::sign`].
+    pub fn seal(self, profile: &Profile) -> Result<SignedIntent, ClientError> {
+        self.sign(profile)
+    }
+
     /// Deprecated name of [`Self::matches_intent`].
     pub fn is_asked_by(&self, intent: &SignedIntent) -> bool {
         self.matches_intent(intent)
@@ -62,6 +67,11 @@ impl RequestParams {
 }
 
 impl Draft {
+    /// Deprecated name of [`Self::sign`].
+    pub fn seal(self, profile: &Profile) -> Result<SignedIntent, ClientError> {
+        self.sign(profile)
+    }
+
     /// Deprecated name of [`Self::attestation_request`].
     pub fn source_request(&self) -> Vec<u8> {
         self.attestation_request()

@@ -115,9 +115,10 @@ pub enum KeyBacking {
 }
 
 impl KeyInfo {
-    /// Returns the network that the key is bound to, if that is `main` or one of its test networks. Otherwise returns `main`.
+    /// Returns the network that the key is bound to, if that is `main` or one of its test networks. Otherwise returns
+    /// `main`.
     pub fn network_of(&self, main: Network) -> Network {
-        self.network.as_deref().and_then(Network::of_chain).filter(|own| own.main() == main).unwrap_or(main)
+        self.network.as_deref().and_then(Network::of_chain).filter(|bound| bound.main() == main).unwrap_or(main)
     }
 
     /// BIP-32 extended public key; threshold keys over secp256k1 only.

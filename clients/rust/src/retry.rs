@@ -6,7 +6,8 @@ use tally_domain::backoff::{ExponentialBackoff, with_jitter};
 /// Maximum attempts per call: two at each of three nodes. More would only delay the error.
 pub const ATTEMPTS_MAX: u32 = 6;
 
-/// The delay from the second round on. A round is one attempt at each endpoint. The initial delay is long enough for a competing attempt to finish.
+/// The delay from the second round on. A round is one attempt at each endpoint. The initial delay is long enough for a
+/// competing attempt to finish.
 const BACKOFF: ExponentialBackoff =
     ExponentialBackoff { initial: Duration::from_millis(150), max: Duration::from_secs(2) };
 
@@ -37,9 +38,9 @@ impl RetryPlan {
         Self { endpoints: endpoints.max(1), attempts_max, attempts: 0, retry_after: Duration::ZERO }
     }
 
-    /// Records that the last node rejected the call because of overload, without starting it. That attempt does not count, and the next one
-    /// waits for the requested delay. Returns `false` and does nothing if retries are disabled.
-    pub(crate) fn shed(&mut self, after: Duration) -> bool {
+    /// Records that the last node rejected the call because of overload, without starting it. That attempt does not
+    /// count, and the next one waits for the requested delay. Returns `false` and does nothing if retries are disabled.
+    pub(crate) fn record_overload(&mut self, after: Duration) -> bool {
         let retries = self.attempts_max > 1;
         if retries {
             self.attempts_max = self.attempts_max.saturating_add(1);
@@ -95,7 +96,7 @@ mod tests {
             while let Some(next) = plan.next(jitter).filter(|_| pauses.len() < 20) {
                 pauses.push(next.pause);
                 if pauses.len() <= 5 {
-                    assert!(plan.shed(second));
+                    assert!(plan.record_overload(second));
                 }
             }
             assert_eq!(pauses.len(), 5 + ATTEMPTS_MAX as usize);
@@ -103,10 +104,10 @@ mod tests {
             assert!(pauses[6..].iter().all(|pause| *pause <= BACKOFF.max), "{pauses:?}");
         }
         let mut greedy = RetryPlan::new(1, ATTEMPTS_MAX);
-        assert!(greedy.next(0).is_some() && greedy.shed(Duration::MAX));
+        assert!(greedy.next(0).is_some() && greedy.record_overload(Duration::MAX));
         assert_eq!(greedy.next(0).map(|next| next.pause), Some(RETRY_AFTER_MAX));
         let mut once = RetryPlan::new(3, 1);
-        assert!(once.next(0).is_some() && !once.shed(second) && once.next(0).is_none());
+        assert!(once.next(0).is_some() && !once.record_overload(second) && once.next(0).is_none());
     }
 
     #[test]

@@ -85,7 +85,7 @@ pub fn status_details(reason: &str, seconds: Option<u64>) -> Vec<u8> {
 pub fn retry_delay(error: &ClientError) -> Option<std::time::Duration> {
     let mut plan = crate::retry::RetryPlan::new(3, crate::ATTEMPTS_MAX);
     plan.next(0)?;
-    plan.shed(error.retry_after()?);
+    plan.record_overload(error.retry_after()?);
     plan.next(u32::MAX).map(|next| next.pause)
 }
 

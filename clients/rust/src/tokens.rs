@@ -23,7 +23,8 @@ const CALL: Timeouts = Timeouts::new(12, 30, ProbeTimeouts::DEFAULT);
 /// A domain change creates or destroys keys in the HSM.
 const CHANGE: Timeouts = Timeouts::new(35, 70, ProbeTimeouts::LONG);
 
-/// A card number and its subject (the cardholder's identifier), bound to one request. The intent holds only a salted hash of them. The values themselves are sent in separate fields of the call.
+/// A card number and its subject (the cardholder's identifier), bound to one request. The intent holds only a salted
+/// hash of them. The values themselves are sent in separate fields of the call.
 pub struct BoundCard {
     salt: [u8; SALT_BYTES],
     number: SecretBytes,
@@ -46,8 +47,8 @@ impl BoundCard {
         if subject.as_ref().is_some_and(|subject| contains_pan(subject.as_str().as_bytes())) {
             return Err(ClientError::Order { field: "subject", want: CARD_NUMBER_HINT });
         }
-        let about = TaggedHash::new("tally/v1/card-salt-for").field(&request.0).finish();
-        let signed = SecretBytes::new(profile.intent_key()?.sign(&about.0));
+        let salt_input = TaggedHash::new("tally/v1/card-salt-for").field(&request.0).finish();
+        let signed = SecretBytes::new(profile.intent_key()?.sign(&salt_input.0));
         let salt = TaggedHash::new("tally/v1/card-salt").field(signed.expose()).finish().0;
         Ok(Self { salt, number, subject })
     }

@@ -19,7 +19,8 @@ use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 /// Wrapping normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const WRAP: Timeouts = Timeouts::new(10, 30, ProbeTimeouts::DEFAULT);
 
-/// A plaintext to be wrapped, bound to one request. The intent holds only a salted hash of the plaintext, which is sent in a separate field of the call.
+/// A plaintext to be wrapped, bound to one request. The intent holds only a salted hash of the plaintext, which is sent
+/// in a separate field of the call.
 pub struct BoundPlaintext {
     salt: [u8; SALT_BYTES],
     plaintext: SecretBytes,
@@ -32,8 +33,8 @@ impl BoundPlaintext {
     /// # Errors
     /// [`ClientError::Order`] when the profile has no intent key.
     pub fn new(profile: &Profile, request: RequestId, plaintext: SecretBytes) -> Result<Self, ClientError> {
-        let about = TaggedHash::new("tally/v1/wrap-salt-for").field(&request.0).finish();
-        let signed = SecretBytes::new(profile.intent_key()?.sign(&about.0));
+        let salt_input = TaggedHash::new("tally/v1/wrap-salt-for").field(&request.0).finish();
+        let signed = SecretBytes::new(profile.intent_key()?.sign(&salt_input.0));
         let salt = TaggedHash::new("tally/v1/wrap-salt").field(signed.expose()).finish().0;
         Ok(Self { salt, plaintext })
     }

@@ -12,9 +12,9 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
 use tally_ports::hsm::SealingKeyId;
 
 /// The template of a node's sealing keys. The key is persistent if `persistent` is set, and a session object otherwise.
-pub fn sealing(target: &Target<'_>, persistent: bool) -> Vec<Attribute> {
-    let own = target.templates().adapt(Key::Sealing(SealingKeyId(target.id())).attributes());
-    let mut template: Vec<_> = own
+pub fn sealing_key_template(target: &Target<'_>, persistent: bool) -> Vec<Attribute> {
+    let node_template = target.templates().adapt(Key::Sealing(SealingKeyId(target.id())).attributes());
+    let mut template: Vec<_> = node_template
         .into_iter()
         .map(|attribute| match attribute {
             Attribute::Token(_) => Attribute::Token(persistent),
@@ -53,7 +53,7 @@ pub fn templates(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn sealing_template(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let mut template = sealing(target, false);
+    let mut template = sealing_key_template(target, false);
     let key = target.generate_key(&template)?;
     template.extend([Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)]);
     let mismatches = mismatched_attributes(target, key, &template)?;
@@ -66,7 +66,7 @@ pub fn sealing_template(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = target.aes(&[])?;
+    let key = target.generate_aes_key(&[])?;
     let types = [
         AttributeType::Sensitive,
         AttributeType::Extractable,
@@ -76,8 +76,9 @@ pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     ];
     let actual = target.call("C_GetAttributeValue", |s| s.get_attributes(key, &types))?;
     let what = format!("default attributes: {actual:?}");
-    let safe = [Attribute::Sensitive(true), Attribute::Extractable(false)].iter().all(|a| actual.contains(a));
-    Ok(vec![if safe {
+    let has_safe_defaults =
+        [Attribute::Sensitive(true), Attribute::Extractable(false)].iter().all(|a| actual.contains(a));
+    Ok(vec![if has_safe_defaults {
         new_finding(Verdict::Ok, what)
     } else {
         new_finding(Verdict::Differs, what)
@@ -87,7 +88,7 @@ pub fn defaults(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 
 fn standard_key(target: &Target<'_>, more: &[Attribute]) -> Result<ObjectHandle, Fault> {
     let usage = [Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    target.aes(&[&usage, more].concat())
+    target.generate_aes_key(&[&usage, more].concat())
 }
 
 /// The finding for a request that the HSM should have rejected.
@@ -136,7 +137,7 @@ pub fn modifiable(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn allowed_mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = target.generate_key(&sealing(target, false))?;
+    let key = target.generate_key(&sealing_key_template(target, false))?;
     let other = target.call_raw("C_Encrypt", |s| s.encrypt(&Mechanism::AesEcb, key, &[0; 16]));
     Ok(vec![if other.is_ok() {
         new_finding(Verdict::Differs, "a key restricted to AES-GCM also encrypts with AES-ECB")

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 /// from the built-in profile of the HSM's model.
 pub fn file(observed: &BTreeMap<String, String>) -> Option<String> {
     let (manufacturer, model) = (observed.get("manufacturer")?, observed.get("model")?);
-    let built_in = Profile::of(manufacturer, model).ok()?;
+    let built_in = Profile::for_model(manufacturer, model).ok()?;
     let mut text = String::from(
         "# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n",
     );

@@ -107,12 +107,12 @@ fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
     };
     calling("C_Initialize");
     let module = Module::load(&config.module, config.mode)?;
-    let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+    let module_guard = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
     calling("C_GetTokenInfo");
-    let token = module.find_token(&config, &inside)?;
+    let token = module.find_token(&config, &module_guard)?;
     calling("C_Login");
-    let _login = token.log_in(&config.pin, &op_deadline, &inside)?;
-    let connection = Seen { module, token, info: token.info()?, label: &job.label, emit };
+    let _login = token.log_in(&config.pin, &op_deadline, &module_guard)?;
+    let connection = ConnectedHsm { module, token, info: token.info()?, label: &job.label, emit };
     if params.write_token_objects {
         // Remove objects that an earlier process had not removed when it ended.
         stored::remove_leftovers(&connection.target()?)?;
@@ -128,7 +128,7 @@ fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
 }
 
 /// The HSM after login.
-struct Seen<'a> {
+struct ConnectedHsm<'a> {
     module: &'static Module,
     token: &'static Pkcs11Token,
     info: TokenInfo,
@@ -136,7 +136,7 @@ struct Seen<'a> {
     emit: &'a dyn Fn(&Event),
 }
 
-impl Seen<'_> {
+impl ConnectedHsm<'_> {
     /// Opens a new session for each check, because a check may leave an operation stuck in its session.
     fn target(&self) -> Result<Target<'_>, Fault> {
         (self.emit)(&Event::Calling("C_OpenSession".into()));

@@ -4,7 +4,7 @@
 
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gcm::{encrypt, split_iv};
 use crate::probe;
 use crate::profile::GcmIv;
@@ -43,13 +43,16 @@ pub fn iv_source(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn size(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     target.call(CALLS, |s| selftest::largest_message(s, iv_mode))?;
-    let key = target.aes(&usage())?;
+    let key = target.generate_aes_key(&usage())?;
     let single_call =
         target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [7; 12], b"aad", &vec![1; SHARE_BYTES]));
     Ok(vec![match single_call {
         Ok(_) => new_finding(Verdict::Ok, format!("the HSM encrypts {SHARE_BYTES} bytes in one call")),
-        Err(_) => new_finding(Verdict::Differs, format!("the HSM encrypts {IN_HSM_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"))
-            .with_advice("nothing: a node encrypts larger shares under a data key"),
+        Err(_) => new_finding(
+            Verdict::Differs,
+            format!("the HSM encrypts {IN_HSM_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"),
+        )
+        .with_advice("nothing: a node encrypts larger shares under a data key"),
     }])
 }
 
@@ -60,7 +63,7 @@ pub fn vector(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = target.aes(&usage())?;
+    let key = target.generate_aes_key(&usage())?;
     let mut iv = [7; 12];
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     let sealed = target.call("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut iv, b"aad", &[1; 32]))?;
@@ -79,8 +82,8 @@ pub fn wrong_tag(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         Err(e) => {
             let code = if let Error::Pkcs11(rv, _) = &e { crate::fault::code_name(*rv) } else { e.to_string() };
             match Fault::from(e).class {
-                Class::Input => new_finding(Verdict::Ok, format!("refused with {code}")),
-                Class::DataOrDevice => {
+                FaultClass::Input => new_finding(Verdict::Ok, format!("refused with {code}")),
+                FaultClass::DataOrDevice => {
                     new_finding(Verdict::Differs, format!("refused with {code}, which can also mean an HSM failure"))
                         .with_advice("nothing: after this error, a node tests the same key on valid data")
                 }
@@ -96,7 +99,7 @@ pub fn empty_iv(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     if target.call("C_Encrypt", probe::gcm_iv)? == GcmIv::Appended {
         return Ok(vec![new_finding(Verdict::Ok, "an empty IV makes the HSM generate one")]);
     }
-    let key = target.aes(&usage())?;
+    let key = target.generate_aes_key(&usage())?;
     let accepted = target.call_raw("C_Encrypt", |s| {
         let params = GcmParams::new(&mut [], b"aad", 128.into())?;
         s.encrypt(&Mechanism::AesGcm(params), key, &[1; 32])

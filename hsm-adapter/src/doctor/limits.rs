@@ -45,9 +45,9 @@ pub fn sessions(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 
 pub fn handles(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     // Create two keys, because sessions that each number their handles from one would agree on the first.
-    target.aes(&[Attribute::Sensitive(true)])?;
+    target.generate_aes_key(&[Attribute::Sensitive(true)])?;
     let id = Attribute::Id(target.id().to_vec());
-    let handle = target.aes(&[Attribute::Sensitive(true), id.clone()])?;
+    let handle = target.generate_aes_key(&[Attribute::Sensitive(true), id.clone()])?;
     let other_session = target.call("C_OpenSession", |_| target.context.open_rw_session(target.slot))?;
     let wanted = [id, Attribute::Label(target.label.clone().into())];
     let other_handles = target.call("C_FindObjects", |_| other_session.find_objects(&wanted))?;
@@ -61,7 +61,11 @@ pub fn handles(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn timing(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = target.aes(&[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
+    let key = target.generate_aes_key(&[
+        Attribute::Encrypt(true),
+        Attribute::Sensitive(true),
+        Attribute::Extractable(false),
+    ])?;
     let (signing, id) = pair(target, HsmScheme::EcdsaP256)?;
     let wanted = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id.0.to_vec())];
     let find = target.time("C_FindObjects", |s| s.find_objects(&wanted))?;

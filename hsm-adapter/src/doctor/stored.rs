@@ -2,14 +2,14 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::attributes::{mismatched_attributes, sealing};
+use super::attributes::{mismatched_attributes, sealing_key_template};
 use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::object::{Attribute, ObjectHandle};
 
 pub fn keys(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let template = sealing(target, true);
+    let template = sealing_key_template(target, true);
     let key = target.generate_key(&template)?;
     let other_session = target.call("C_OpenSession", |_| target.context.open_rw_session(target.slot))?;
     let label = [Attribute::Label(target.label.clone().into())];

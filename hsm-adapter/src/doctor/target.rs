@@ -110,7 +110,7 @@ impl<'a> Target<'a> {
     }
 
     /// Generates an AES key as a session object.
-    pub fn aes(&self, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
+    pub fn generate_aes_key(&self, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let mut template = self.session_template(KeyType::AES, usage);
         template.push(Attribute::ValueLen(AES_KEY_BYTES.into()));
         self.generate_key(&template)

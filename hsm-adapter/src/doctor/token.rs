@@ -29,7 +29,7 @@ const MECHANISMS: [(MechanismType, &str); 13] = [
 pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let info = &target.info;
     let library = target.call("C_GetInfo", |_| target.context.get_library_info())?;
-    let profile = Profile::of(info.manufacturer_id(), info.model())?;
+    let profile = Profile::for_model(info.manufacturer_id(), info.model())?;
     target.record_capability("manufacturer", info.manufacturer_id());
     target.record_capability("model", info.model());
     target.record_capability("known as", &profile.name);

@@ -42,10 +42,13 @@ const KEY_WRAP_PAD: u64 = 0x210a;
 pub fn value_len(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let probed = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
     let (value, finding) = match probed {
-        UnwrapValueLen::Allowed => ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length (CKA_VALUE_LEN)")),
-        UnwrapValueLen::Forbidden => {
-            ("forbidden", new_finding(Verdict::Differs, "a template for unwrapping must not have a length (CKA_VALUE_LEN)"))
+        UnwrapValueLen::Allowed => {
+            ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length (CKA_VALUE_LEN)"))
         }
+        UnwrapValueLen::Forbidden => (
+            "forbidden",
+            new_finding(Verdict::Differs, "a template for unwrapping must not have a length (CKA_VALUE_LEN)"),
+        ),
         UnwrapValueLen::Required => {
             ("required", new_finding(Verdict::Differs, "a template for unwrapping must have a length (CKA_VALUE_LEN)"))
         }
@@ -79,7 +82,7 @@ pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
     }
 }
 
-fn wrapping(target: &Target<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
+fn import_wrapping_key(target: &Target<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
     let usage =
         [Attribute::Wrap(true), Attribute::Unwrap(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
     target.import_key(KeyType::AES, value, &usage)
@@ -91,7 +94,7 @@ fn data(target: &Target<'_>) -> Result<ObjectHandle, Fault> {
 }
 
 pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (wrapping(target, &[7; 32])?, data(target)?);
+    let (key, data) = (import_wrapping_key(target, &[7; 32])?, data(target)?);
     let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
         Err(e) => new_finding(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
@@ -104,7 +107,7 @@ pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn kwp(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (wrapping(target, &KWP_KEY)?, data(target)?);
+    let (key, data) = (import_wrapping_key(target, &KWP_KEY)?, data(target)?);
     let standard = Mechanism::VendorDefined(standard_kwp());
     let (mut findings, mut recorded) = (Vec::new(), false);
     for (number, mechanism) in [(KWP, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {

@@ -49,6 +49,6 @@ impl VaultHsm for Pkcs11Hsm {
     }
 
     fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {
-        self.submit(Operation::DestroyVaultKey, |worker, _| worker.forget_strict_keys())
+        self.submit(Operation::DestroyVaultKey, |worker, _| worker.evict_strict_keys())
     }
 }

@@ -1,7 +1,7 @@
 //! A node's identity key. It is Ed25519, or ECDSA on P-256 if the HSM lacks Ed25519, as in the FIPS modes of Thales
 //! Luna 7 and AWS CloudHSM. Callers hold the module's lock for changing objects, except when signing.
 
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key, signing_keys};
 use crate::profile::EcPoint;
 use crate::templates::Templates;
@@ -16,11 +16,11 @@ use tally_ports::hsm::ObjectId;
 pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
     match signing_keys::try_signing(session, HsmScheme::Ed25519, templates) {
         // Some HSMs reject Ed25519 with a vendor-specific code. If P-256 works, the HSM is not broken.
-        Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => {}
+        Err(fault) if matches!(fault.class, FaultClass::Refused | FaultClass::Unknown) => {}
         outcome => return outcome.map(|()| HsmScheme::Ed25519),
     }
     match signing_keys::try_signing(session, HsmScheme::EcdsaP256, templates) {
-        Err(fault) if fault.class == Class::Refused => Err(match signing_keys::probe_templates(session)? {
+        Err(fault) if fault.class == FaultClass::Refused => Err(match signing_keys::probe_templates(session)? {
             Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
             _ => fault,
         }),
@@ -57,7 +57,11 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     };
     let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
-        return Err(config_error("the identity key has no public point (CKA_EC_POINT) in the HSM; check the HSM with `tally hsm doctor`".into()).into());
+        return Err(config_error(
+            "the identity key has no public point (CKA_EC_POINT) in the HSM; check the HSM with `tally hsm doctor`"
+                .into(),
+        )
+        .into());
     };
     let bare = signing_keys::raw_point(point);
     let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &bare) {

@@ -1,7 +1,7 @@
 //! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers hold
 //! the module's lock for changing objects.
 
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::Key;
 use crate::templates::Templates;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
@@ -201,7 +201,7 @@ pub fn raw_point(point: &[u8]) -> Vec<u8> {
 pub fn probe_templates(session: &Session) -> Result<Option<Templates>, Fault> {
     for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
         let accepts = |templates| match try_pair(session, scheme, templates, |_| Ok(())) {
-            Err(fault) if fault.class == Class::Refused => Ok(false),
+            Err(fault) if fault.class == FaultClass::Refused => Ok(false),
             outcome => outcome.map(|()| true),
         };
         if accepts(Templates::STANDARD)? {

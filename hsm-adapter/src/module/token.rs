@@ -4,7 +4,7 @@
 //! exclusive for finding, creating or destroying them.
 
 use crate::deadline::{OpDeadline, wait};
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gate::ModuleGuard;
 use crate::keys::Key;
 use crate::module::Module;
@@ -41,7 +41,7 @@ pub struct Pkcs11Token {
     pub firmware: String,
     slot: Mutex<Slot>,
     login_state: Mutex<LoginState>,
-    returned: Condvar,
+    login_state_returned: Condvar,
     handles: Mutex<Handles>,
 }
 
@@ -119,7 +119,7 @@ impl OpenSession {
 impl Drop for LoginStateGuard {
     fn drop(&mut self) {
         *self.token.login_state.lock() = std::mem::replace(&mut self.login_state, LoginState::CheckedOut);
-        self.token.returned.notify_all();
+        self.token.login_state_returned.notify_all();
     }
 }
 
@@ -140,7 +140,7 @@ impl Pkcs11Token {
             firmware: info.firmware_version().to_string(),
             slot: Mutex::new(slot),
             login_state: Mutex::new(LoginState::LoggedOut),
-            returned: Condvar::new(),
+            login_state_returned: Condvar::new(),
             handles: Mutex::default(),
         }
     }
@@ -266,14 +266,14 @@ impl Pkcs11Token {
     fn take_login_state(&'static self, op_deadline: &OpDeadline) -> Option<LoginStateGuard> {
         let mut login_state = self.login_state.lock();
         while matches!(*login_state, LoginState::CheckedOut) {
-            login_state = wait(&self.returned, login_state, op_deadline.due)?;
+            login_state = wait(&self.login_state_returned, login_state, op_deadline.due)?;
         }
         Some(LoginStateGuard { token: self, login_state: std::mem::replace(&mut *login_state, LoginState::CheckedOut) })
     }
 }
 
 fn latch_pin_refusal(login_state: &mut LoginState, users: u32, fault: &Fault) {
-    if fault.class == Class::Auth {
+    if fault.class == FaultClass::Auth {
         tracing::error!("the HSM refused the PIN; it will not be retried");
         *login_state = LoginState::Refused { users };
     }

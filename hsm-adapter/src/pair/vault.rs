@@ -20,10 +20,10 @@ impl HsmPair {
         &self,
         call: impl Fn(&dyn Hsm) -> Pending<Result<(), HsmError>>,
     ) -> Pending<Result<(), HsmError>> {
-        let (one, other) = (call(&*self.primary), self.on_standby(&call));
+        let (primary_result, standby_result) = (call(&*self.primary), self.on_standby(&call));
         Box::pin(async move {
-            let (one, other) = (one.await, other.await);
-            one.and(other)
+            let (primary_result, standby_result) = (primary_result.await, standby_result.await);
+            primary_result.and(standby_result)
         })
     }
 }
@@ -33,8 +33,8 @@ impl VaultHsm for HsmPair {
         self.primary.create_vault_key(key)
     }
 
-    fn replicate_vault_key(&self, key: VaultKey, transfer: Vec<u8>) -> Pending<Result<(), HsmError>> {
-        self.on_standby(|standby| standby.replicate_vault_key(key, transfer))
+    fn replicate_vault_key(&self, key: VaultKey, wrapped_key: Vec<u8>) -> Pending<Result<(), HsmError>> {
+        self.on_standby(|standby| standby.replicate_vault_key(key, wrapped_key))
     }
 
     fn destroy_vault_key(&self, key: VaultKey) -> Pending<Result<(), HsmError>> {

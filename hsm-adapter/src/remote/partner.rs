@@ -9,7 +9,7 @@ use super::link::Link;
 use super::supervisor::{await_response, stop_and_explain};
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;
-use crate::pairing::{PAIRING, PAIRING_TIMEOUT, Partner, PartnerInfo, compare, pair_up};
+use crate::pairing::{PAIRING, PAIRING_TIMEOUT, Partner, PartnerInfo, pair_up, verify_same_transfer_key};
 use crate::wire::{Bytes, ProcessTask, Request, WireResult};
 use crate::worker_session::Proof;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ struct RemotePartner {
 /// # Errors
 /// [`HsmError`].
 pub fn provision_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Result<VerifyingKey, HsmError> {
-    let (mut primary, one) = RemotePartner::open(primary, Role::Primary)?;
-    let (mut standby, other) = RemotePartner::open(standby, Role::Standby)?;
-    let identity = pair_up((&mut primary, &one), (&mut standby, &other))?;
+    let (mut primary, primary_info) = RemotePartner::open(primary, Role::Primary)?;
+    let (mut standby, standby_info) = RemotePartner::open(standby, Role::Standby)?;
+    let identity = pair_up((&mut primary, &primary_info), (&mut standby, &standby_info))?;
     primary.shut_down();
     standby.shut_down();
     Ok(identity)
@@ -39,7 +39,7 @@ pub fn provision_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> 
 pub fn compare_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Result<(), HsmError> {
     let (mut primary, _) = RemotePartner::open(primary, Role::Primary)?;
     let (mut standby, _) = RemotePartner::open(standby, Role::Standby)?;
-    compare(&mut primary, &mut standby)?;
+    verify_same_transfer_key(&mut primary, &mut standby)?;
     primary.shut_down();
     standby.shut_down();
     Ok(())

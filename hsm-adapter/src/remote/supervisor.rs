@@ -37,7 +37,7 @@ const BACKOFF: ExponentialBackoff =
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
 
 /// The capacity of the startup channel. It carries one message: whether the first process connected to the HSM.
-const FIRST_ONLY: usize = 1;
+const STARTUP_CHANNEL_CAPACITY: usize = 1;
 
 /// The supervisor thread that keeps a process running, and the state that it shares with callers.
 pub struct Supervisor {
@@ -81,7 +81,7 @@ impl Supervisor {
     /// Starts the first process, and the thread that supervises it and its replacements.
     pub fn start(config: RemoteConfig) -> Result<(Self, VerifyingKey), HsmError> {
         let process_state = Arc::new(ProcessState::new(&config));
-        let (connected, first) = sync_channel(FIRST_ONLY);
+        let (connected, first) = sync_channel(STARTUP_CHANNEL_CAPACITY);
         let thread_state = Arc::clone(&process_state);
         let main_loop = move || supervise(&config, &thread_state, &connected);
         let mut supervisor = Self { process_state, thread: None };

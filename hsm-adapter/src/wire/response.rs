@@ -96,8 +96,8 @@ wire_results! {
         Response::Identity(key) => Self::parse(&key).ok()?;
     PublicKey: |key| Response::PublicKey(key.to_spki()),
         Response::PublicKey(spki) => Self::from_spki(&spki).ok()?;
-    GeneratedKek: |kek| Response::Kek { check_value: kek.check_value.0, transfer: kek.transfer.clone() },
-        Response::Kek { check_value, transfer } => Self { check_value: KeyCheckValue(check_value), transfer };
+    GeneratedKek: |kek| Response::Kek { check_value: kek.check_value.0, transfer: kek.wrapped_for_standby.clone() },
+        Response::Kek { check_value, transfer } => Self { check_value: KeyCheckValue(check_value), wrapped_for_standby: transfer };
     KeyCheckValue: |value| Response::CheckValue(value.0),
         Response::CheckValue(value) => Self(value);
     Option<Vec<u8>>: |wrapped| Response::KeyForStandby(wrapped.clone()),

@@ -137,12 +137,12 @@ impl TryFrom<WireHomeKey> for HomeKey {
 
 impl From<&InstalledKey> for WireInstalledKey {
     fn from(key: &InstalledKey) -> Self {
-        Self { check_value: key.check_value.map(|value| value.0), transfer: key.transfer.clone() }
+        Self { check_value: key.check_value.map(|value| value.0), transfer: key.wrapped_for_standby.clone() }
     }
 }
 
 impl From<WireInstalledKey> for InstalledKey {
     fn from(key: WireInstalledKey) -> Self {
-        Self { check_value: key.check_value.map(KeyCheckValue), transfer: key.transfer }
+        Self { check_value: key.check_value.map(KeyCheckValue), wrapped_for_standby: key.transfer }
     }
 }

@@ -9,7 +9,7 @@
 use super::transfer::{RSA_EXPONENT, oaep};
 use super::{WorkerSession, seal};
 use crate::config::Role;
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
 use crate::raw_mechanism::without_parameters;
@@ -48,7 +48,7 @@ impl WorkerSession {
             let (wrapped, public_key) = self.generate_wrapped(temporaries, key, carrier)?;
             let installed = InstalledKey {
                 check_value: None,
-                transfer: self.wrap_for_standby(temporaries, key, carrier, &wrapped)?,
+                wrapped_for_standby: self.wrap_for_standby(temporaries, key, carrier, &wrapped)?,
             };
             let created =
                 RecoverableKey { installed, public_key, carrier: self.wrap_for_rsa_key(modulus, carrier)?, wrapped };
@@ -75,7 +75,7 @@ impl WorkerSession {
             }
             self.wrap_for_standby(temporaries, key, carrier, wrapped)
         })?;
-        Ok(InstalledKey { check_value: self.test_stored_key(key)?, transfer })
+        Ok(InstalledKey { check_value: self.test_stored_key(key)?, wrapped_for_standby: transfer })
     }
 
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
@@ -117,7 +117,7 @@ impl WorkerSession {
         key: Key,
         carrier: ObjectHandle,
     ) -> Result<(Vec<u8>, Option<PublicKey>), Fault> {
-        let (session, wrapping) = (self.session()?, self.wrapping(key)?);
+        let (session, wrapping) = (self.session()?, self.wrapping_mechanism(key)?);
         let Key::Signing(_, scheme) = key else {
             return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
@@ -130,7 +130,7 @@ impl WorkerSession {
             }
         }
         let refused = |error| match Fault::from(error) {
-            Fault { class: Class::Refused, .. } => not_exportable(scheme),
+            Fault { class: FaultClass::Refused, .. } => not_exportable(scheme),
             fault => fault,
         };
         let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(refused)?;
@@ -141,7 +141,7 @@ impl WorkerSession {
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
     /// without `CKM_AES_KEY_WRAP` (AWS CloudHSM) uses its padded mechanism for secret keys too.
-    fn wrapping(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
+    fn wrapping_mechanism(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
         let padded = self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
         if let Key::Signing(_, scheme) = key {
             return padded.ok_or_else(|| not_exportable(scheme));
@@ -152,7 +152,7 @@ impl WorkerSession {
 
     fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {
         self.check_deadline()?;
-        let stored = self.unwrap_as(key, &self.wrapping(key)?, carrier, wrapped)?;
+        let stored = self.unwrap_as(key, &self.wrapping_mechanism(key)?, carrier, wrapped)?;
         verify_or_destroy(self.session()?, key, stored, self.rules())
     }
 

@@ -5,40 +5,49 @@
 
 use super::{Attempt, WorkerSession, seal};
 use crate::config::Role;
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::Key;
 use std::sync::OnceLock;
 use tally_domain::SecretBytes;
 use tally_ports::hsm::{DataKey, GeneratedKek, HsmError, KekId, KeyCheckValue, SealParams};
 
 impl WorkerSession {
-    /// Creates a KEK. `transfer` preserves the wrapped KEK across attempts, so that a retry completes the same key.
-    pub fn create_kek(&self, id: KekId, attempt: Attempt, transfer: &OnceLock<Vec<u8>>) -> Result<GeneratedKek, Fault> {
+    /// Creates a KEK. `wrapped_for_standby` preserves the wrapped KEK across attempts, so that a retry completes the
+    /// same key.
+    pub fn create_kek(
+        &self,
+        id: KekId,
+        attempt: Attempt,
+        wrapped_for_standby: &OnceLock<Vec<u8>>,
+    ) -> Result<GeneratedKek, Fault> {
         let key = Key::Kek(id);
         match self.role() {
             Role::Only => self.create_key(key, attempt)?,
-            Role::Primary => self.create_replicable(key, transfer)?,
+            Role::Primary => self.create_replicable(key, wrapped_for_standby)?,
             Role::Standby => return Err(config_error("a standby HSM cannot generate KEKs".into()).into()),
         }
-        Ok(GeneratedKek { check_value: seal::check_value(self, key)?, transfer: transfer.get().cloned() })
+        Ok(GeneratedKek {
+            check_value: seal::check_value(self, key)?,
+            wrapped_for_standby: wrapped_for_standby.get().cloned(),
+        })
     }
 
-    /// Creates a key that can be copied to the standby. Generates it in the session, wraps it into `transfer`, and
-    /// unwraps it as a persistent object.
-    pub(super) fn create_replicable(&self, key: Key, transfer: &OnceLock<Vec<u8>>) -> Result<(), Fault> {
+    /// Creates a key that can be copied to the standby. Generates it in the session, wraps it into
+    /// `wrapped_for_standby`, and unwraps it as a persistent object.
+    pub(super) fn create_replicable(&self, key: Key, wrapped_for_standby: &OnceLock<Vec<u8>>) -> Result<(), Fault> {
         {
             let _changing = self.lock_exclusive()?;
-            match (self.find(key)?, transfer.get()) {
+            match (self.find(key)?, wrapped_for_standby.get()) {
                 (Some(_), Some(_)) => {}
                 (Some(_), None) => return Err(HsmError::KeyExists { detail: key.name() }.into()),
                 (None, saved) => {
                     self.require_identity_key(key)?;
                     let fresh = if saved.is_none() { self.generate_wrapped_key()? } else { Vec::new() };
-                    let blob = transfer.get_or_init(|| fresh);
+                    let blob = wrapped_for_standby.get_or_init(|| fresh);
                     self.check_deadline()?;
                     self.unwrap_and_store(key, blob).map_err(|fault| match fault.class {
                         // This HSM has just wrapped the blob itself, so the fault is in the HSM and not in the data.
-                        Class::Input => Fault::bad_result("C_WrapKey", "a key that does not unwrap"),
+                        FaultClass::Input => Fault::bad_result("C_WrapKey", "a key that does not unwrap"),
                         _ => fault,
                     })?;
                 }
@@ -48,13 +57,13 @@ impl WorkerSession {
     }
 
     /// Imports a KEK that the primary created, unless this HSM already has it.
-    pub fn import_kek(&self, id: KekId, transfer: &[u8]) -> Result<KeyCheckValue, Fault> {
-        self.import_key(Key::Kek(id), transfer)?;
+    pub fn import_kek(&self, id: KekId, wrapped_for_standby: &[u8]) -> Result<KeyCheckValue, Fault> {
+        self.import_key(Key::Kek(id), wrapped_for_standby)?;
         seal::check_value(self, Key::Kek(id))
     }
 
     /// Imports a key that the primary created, unless this HSM already has it.
-    pub(super) fn import_key(&self, key: Key, transfer: &[u8]) -> Result<(), Fault> {
+    pub(super) fn import_key(&self, key: Key, wrapped_for_standby: &[u8]) -> Result<(), Fault> {
         if self.role() != Role::Standby {
             let what = "keys cannot be replicated to this HSM: it is not configured as a standby".into();
             return Err(config_error(what).into());
@@ -64,28 +73,28 @@ impl WorkerSession {
             if self.find(key)?.is_none() {
                 self.require_identity_key(key)?;
                 self.check_deadline()?;
-                self.unwrap_imported(key, transfer)?;
+                self.unwrap_imported(key, wrapped_for_standby)?;
             }
         }
         self.test_key(key)
     }
 
-    fn unwrap_imported(&self, key: Key, transfer: &[u8]) -> Result<(), Fault> {
-        match self.unwrap_and_store(key, transfer) {
-            Err(fault) if fault.class == Class::DataOrDevice => {}
+    fn unwrap_imported(&self, key: Key, wrapped_for_standby: &[u8]) -> Result<(), Fault> {
+        match self.unwrap_and_store(key, wrapped_for_standby) {
+            Err(fault) if fault.class == FaultClass::DataOrDevice => {}
             outcome => return outcome,
         }
         // Either the data or the HSM is faulty. If another key can be transferred and this one fails again, it is the
         // data (S-4.2).
         self.test_transfer_key()?;
-        self.unwrap_and_store(key, transfer).map_err(|fault| match fault.class {
-            Class::DataOrDevice => HsmError::Integrity.into(),
+        self.unwrap_and_store(key, wrapped_for_standby).map_err(|fault| match fault.class {
+            FaultClass::DataOrDevice => HsmError::Integrity.into(),
             _ => fault,
         })
     }
 
     /// Generates a random data key in the HSM and wraps it.
-    pub fn create_data_key(&self, bytes: usize, under: &SealParams) -> Result<DataKey, Fault> {
+    pub fn create_data_key(&self, bytes: usize, params: &SealParams) -> Result<DataKey, Fault> {
         let mut random = vec![0; bytes];
         let outcome = {
             let _using = self.lock_shared()?;
@@ -93,16 +102,16 @@ impl WorkerSession {
         };
         let plaintext = SecretBytes::new(random);
         outcome?;
-        Ok(DataKey { sealed: self.wrap(under, &plaintext)?, plaintext })
+        Ok(DataKey { sealed: self.wrap(params, &plaintext)?, plaintext })
     }
 
     /// Encrypts under a KEK.
-    pub fn wrap(&self, under: &SealParams, plaintext: &SecretBytes) -> Result<Vec<u8>, Fault> {
-        seal::seal(self, Key::Kek(under.kek), &under.aad, plaintext.expose())
+    pub fn wrap(&self, params: &SealParams, plaintext: &SecretBytes) -> Result<Vec<u8>, Fault> {
+        seal::seal(self, Key::Kek(params.kek), &params.aad, plaintext.expose())
     }
 
     /// Decrypts the output of [`WorkerSession::wrap`].
-    pub fn unwrap(&self, under: &SealParams, sealed: &[u8]) -> Result<SecretBytes, Fault> {
-        seal::open(self, Key::Kek(under.kek), &under.aad, sealed)
+    pub fn unwrap(&self, params: &SealParams, sealed: &[u8]) -> Result<SecretBytes, Fault> {
+        seal::open(self, Key::Kek(params.kek), &params.aad, sealed)
     }
 }

@@ -12,7 +12,7 @@
 
 mod large;
 
-use crate::fault::{Class, Fault};
+use crate::fault::{Fault, FaultClass};
 use crate::gcm::{PROBE, TAG_BYTES, added_bytes, decrypt, encrypt};
 use crate::iv::IV_BYTES;
 use crate::keys::Key;
@@ -57,7 +57,7 @@ fn seal_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -
         match decrypt_blob(session, handle, key, aad, &sealed) {
             Ok(decrypted) if decrypted.expose() == plaintext => Ok(sealed),
             Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
-            Err(e) if e.class == Class::Input => {
+            Err(e) if e.class == FaultClass::Input => {
                 Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt"))
             }
             Err(e) => Err(e),
@@ -75,7 +75,7 @@ pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Resu
 
 fn open_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     let is_ambiguous =
-        |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::DataOrDevice);
+        |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == FaultClass::DataOrDevice);
     worker.with_key(key, |session, handle| {
         let first = decrypt_blob(session, handle, key, aad, sealed);
         // Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2). Bad data fails
@@ -94,7 +94,7 @@ pub fn probe(worker: &WorkerSession, session: &Session, handle: ObjectHandle, ke
     match decrypt_blob(session, handle, key, PROBE, &sealed) {
         Ok(decrypted) => Ok(decrypted.expose() == PROBE),
         // The HSM has just produced this data, so the fault is not in the data.
-        Err(e) if e.class == Class::Input => Ok(false),
+        Err(e) if e.class == FaultClass::Input => Ok(false),
         Err(e) => Err(e),
     }
 }
@@ -109,7 +109,9 @@ pub fn check_value(worker: &WorkerSession, key: Key) -> Result<KeyCheckValue, Fa
         let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE, &[])?;
         // The check value is stored for the lifetime of the key, so the HSM verifies the tag first.
         decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE, &tag).map_err(|fault| match fault.class {
-            Class::Input | Class::DataOrDevice => Fault::bad_result("C_Encrypt", "a tag that does not verify"),
+            FaultClass::Input | FaultClass::DataOrDevice => {
+                Fault::bad_result("C_Encrypt", "a tag that does not verify")
+            }
             _ => fault,
         })?;
         match (tag.len(), tag.first_chunk()) {

@@ -3,7 +3,7 @@
 
 use super::WorkerSession;
 use crate::config::Role;
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm;
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
@@ -148,9 +148,10 @@ impl WorkerSession {
         });
         match opened {
             Ok(opened) if opened.expose() == PROOF => Ok(()),
-            Err(fault) if !matches!(fault.class, Class::Input | Class::DataOrDevice) => Err(fault),
+            Err(fault) if !matches!(fault.class, FaultClass::Input | FaultClass::DataOrDevice) => Err(fault),
             Ok(_) | Err(_) => {
-                let what = "the node's two HSMs do not have the same transfer key: they are not a pair; check that [hsm] and [hsm.standby] name the HSMs that were paired";
+                let what = "the node's two HSMs do not have the same transfer key: they are not a pair; check that \
+                     [hsm] and [hsm.standby] name the HSMs that were paired";
                 Err(config_error(what.into()).into())
             }
         }

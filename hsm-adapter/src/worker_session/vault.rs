@@ -7,7 +7,7 @@
 
 use super::{Attempt, WorkerSession};
 use crate::config::Role;
-use crate::fault::{Class, Fault, config_error};
+use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm;
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES};
@@ -70,9 +70,9 @@ impl WorkerSession {
         attempt: Attempt,
         transfer: &OnceLock<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let wraps =
+        let supports_key_wrap =
             self.shared.capabilities.get().is_none_or(|c| c.probed.unwrap_value_len != UnwrapValueLen::Unavailable);
-        if !wraps && matches!(key, VaultKey::Wrapping(_)) {
+        if !supports_key_wrap && matches!(key, VaultKey::Wrapping(_)) {
             return Err(
                 HsmError::Unsupported { detail: "CKM_AES_KEY_WRAP, which strict token domains need".into() }.into()
             );
@@ -96,7 +96,7 @@ impl WorkerSession {
     /// keys.
     pub fn destroy_vault_key(&self, key: VaultKey) -> Result<(), Fault> {
         if matches!(key, VaultKey::Wrapping(_)) {
-            self.forget_strict_keys()?;
+            self.evict_strict_keys()?;
         }
         self.destroy(Key::Vault(key), Attempt::Retry)
     }
@@ -126,7 +126,7 @@ impl WorkerSession {
     /// Encrypts each row, and decrypts it again before anything depends on it.
     pub fn seal_rows(&self, key: &StrictKey, rows: &[PlainRow]) -> Result<Vec<RowCiphertext>, Fault> {
         check_row_count(rows.len())?;
-        self.with_strict(key, |session, handle| {
+        self.with_strict_key(key, |session, handle| {
             rows.iter().map(|row| self.seal_row(session, handle, &row.aad, row.plaintext.expose())).collect()
         })
     }
@@ -134,18 +134,20 @@ impl WorkerSession {
     /// Decrypts each row.
     pub fn open_rows(&self, key: &StrictKey, rows: &[SealedRow]) -> Result<Vec<Option<SecretBytes>>, Fault> {
         check_row_count(rows.len())?;
-        self.with_strict(key, |session, handle| rows.iter().map(|row| self.open_row(session, handle, row)).collect())
+        self.with_strict_key(key, |session, handle| {
+            rows.iter().map(|row| self.open_row(session, handle, row)).collect()
+        })
     }
 
     /// Destroys every data key that any session has unwrapped.
-    pub fn forget_strict_keys(&self) -> Result<(), Fault> {
+    pub fn evict_strict_keys(&self) -> Result<(), Fault> {
         let _changing = self.lock_exclusive()?;
         // Every use of a data key checks this counter first. So no session uses a stale handle, which may refer to
         // another key by then.
         self.shared.discard_count.fetch_add(1, Ordering::SeqCst);
         let session = self.session()?;
-        let ours = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(false), label()];
-        for handle in session.find_objects(&ours)? {
+        let search_template = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(false), label()];
+        for handle in session.find_objects(&search_template)? {
             session.destroy_object(handle)?;
         }
         Ok(())
@@ -180,7 +182,7 @@ impl WorkerSession {
     }
 
     /// Runs `work` with a data key, as [`WorkerSession::with_key`] does with a persistent key.
-    fn with_strict<T>(
+    fn with_strict_key<T>(
         &self,
         key: &StrictKey,
         work: impl Fn(&Session, ObjectHandle) -> Result<T, Fault>,
@@ -236,10 +238,10 @@ impl WorkerSession {
         match unwrap() {
             // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the
             // data (S-4.2).
-            Err(Fault { class: Class::DataOrDevice, .. }) => {
+            Err(Fault { class: FaultClass::DataOrDevice, .. }) => {
                 self.test_wrapping_key(self.session()?, kek)?;
                 unwrap().map_err(|fault: Fault| match fault.class {
-                    Class::DataOrDevice => HsmError::Integrity.into(),
+                    FaultClass::DataOrDevice => HsmError::Integrity.into(),
                     _ => fault,
                 })
             }
@@ -284,7 +286,7 @@ impl WorkerSession {
         match gcm::decrypt(session, handle, iv, aad, &ciphertext) {
             Ok(round_trip) if round_trip.expose() == plaintext => Ok(RowCiphertext { iv, ciphertext }),
             Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
-            Err(e) if matches!(e.class, Class::Input | Class::DataOrDevice) => {
+            Err(e) if matches!(e.class, FaultClass::Input | FaultClass::DataOrDevice) => {
                 Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt"))
             }
             Err(e) => Err(e),
@@ -292,17 +294,17 @@ impl WorkerSession {
     }
 
     fn open_row(&self, session: &Session, handle: ObjectHandle, row: &SealedRow) -> Result<Option<SecretBytes>, Fault> {
-        let open = || gcm::decrypt(session, handle, row.seal.iv, &row.aad, &row.seal.ciphertext);
+        let open = || gcm::decrypt(session, handle, row.encrypted.iv, &row.aad, &row.encrypted.ciphertext);
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),
-            Err(e) if e.class == Class::Input => Ok(None),
+            Err(e) if e.class == FaultClass::Input => Ok(None),
             // Either the data or the HSM is faulty, as with any blob. If the key works for other data, it is this data
             // (S-4.2).
-            Err(e) if e.class == Class::DataOrDevice => {
+            Err(e) if e.class == FaultClass::DataOrDevice => {
                 self.seal_row(session, handle, PROBE, PROBE)?;
                 match open() {
                     Ok(plaintext) => Ok(Some(plaintext)),
-                    Err(e) if matches!(e.class, Class::Input | Class::DataOrDevice) => Ok(None),
+                    Err(e) if matches!(e.class, FaultClass::Input | FaultClass::DataOrDevice) => Ok(None),
                     Err(e) => Err(e),
                 }
             }

@@ -37,7 +37,7 @@ fn standby_wraps_while_the_primary_process_is_down() {
     let pair = HsmPair::connect_remote(fixture.config.clone(), standby).unwrap();
     assert!(pair.check_standby().is_ok() && pair.identity() == identity);
     let created = wait(pair.create_kek(KekId([1; 16]))).unwrap();
-    let standby_check_value = wait(pair.replicate_kek(KekId([1; 16]), created.transfer.unwrap())).unwrap();
+    let standby_check_value = wait(pair.replicate_kek(KekId([1; 16]), created.wrapped_for_standby.unwrap())).unwrap();
     assert_eq!(standby_check_value, created.check_value);
     let wrapped = wait(pair.wrap(seal(1), secret())).unwrap();
 
@@ -96,5 +96,8 @@ fn two_hsms_that_need_separate_processes_work_as_a_pair() {
     let pair = HsmPair::connect_remote(fixture.config.clone(), standby).unwrap();
     assert!(pair.check_standby().is_ok() && pair.identity() == identity);
     let created = wait(pair.create_kek(KekId([1; 16]))).unwrap();
-    assert_eq!(wait(pair.replicate_kek(KekId([1; 16]), created.transfer.unwrap())).unwrap(), created.check_value);
+    assert_eq!(
+        wait(pair.replicate_kek(KekId([1; 16]), created.wrapped_for_standby.unwrap())).unwrap(),
+        created.check_value
+    );
 }

@@ -62,7 +62,7 @@ fn every_operation_passes_through_the_pipe_and_back() {
 
     let seal = |n: u8, aad: &[u8]| SealParams { kek: KekId([n; 16]), aad: aad.to_vec() };
     for n in [1, 2] {
-        assert_eq!(wait(hsm.create_kek(KekId([n; 16]))).unwrap().transfer, None);
+        assert_eq!(wait(hsm.create_kek(KekId([n; 16]))).unwrap().wrapped_for_standby, None);
     }
     let wrapped = wait(hsm.wrap(seal(1, b"a"), secret(b"data"))).unwrap();
     let rewrapped = wait(hsm.rewrap(seal(1, b"a"), wrapped.clone(), seal(2, b"b"))).unwrap();

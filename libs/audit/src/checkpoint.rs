@@ -27,7 +27,7 @@ pub fn origin(cluster: &ClusterId, node: &NodeName) -> String {
 
 impl Checkpoint {
     /// The checkpoint of a node's log at its frontier.
-    pub fn of(cluster: &ClusterId, node: &NodeName, frontier: &Frontier) -> Self {
+    pub fn from_frontier(cluster: &ClusterId, node: &NodeName, frontier: &Frontier) -> Self {
         Self { origin: origin(cluster, node), size: frontier.size(), root: frontier.root() }
     }
 

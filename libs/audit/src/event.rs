@@ -16,7 +16,7 @@ pub use approval::ApprovalPending;
 pub use bundle::BundleEvent;
 pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
 pub use limit::BucketSnapshot;
-pub use token::{DomainChanged, TokensUsed, digest_of};
+pub use token::{DomainChanged, TokensUsed, card_tokens_digest};
 
 use crate::schema::Entry;
 use prost::Message as _;

@@ -176,9 +176,11 @@ pub fn consistency_proof(leaf_hashes: &[Digest], old_size: u64) -> Result<Vec<Di
     if old_size > size {
         return Err(out_of_range);
     }
-    let at = |n: u64| usize::try_from(n).map_err(|_| out_of_range);
-    let of = |leaves: Range<u64>| leaf_hashes.get(at(leaves.start)?..at(leaves.end)?).map(root).ok_or(out_of_range);
-    consistency_ranges(old_size, size).into_iter().map(of).collect()
+    let to_index = |n: u64| usize::try_from(n).map_err(|_| out_of_range);
+    let subtree_root = |leaves: Range<u64>| {
+        leaf_hashes.get(to_index(leaves.start)?..to_index(leaves.end)?).map(root).ok_or(out_of_range)
+    };
+    consistency_ranges(old_size, size).into_iter().map(subtree_root).collect()
 }
 
 /// Returns the range of leaves covered by each hash of a consistency proof. The ranges before `old_size` are subtrees
@@ -187,7 +189,7 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     if old_size == 0 {
         return Vec::new();
     }
-    let (mut tree, mut whole) = (0..size, true);
+    let (mut tree, mut starts_at_left_edge) = (0..size, true);
     let mut proof = Vec::new();
     while old_size < tree.end {
         // The left subtree's size is the largest power of two below the length.
@@ -198,11 +200,11 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
         } else {
             proof.push(tree.start..middle);
             tree.start = middle;
-            whole = false;
+            starts_at_left_edge = false;
         }
     }
     // The verifier knows the old root already when the old tree is this very subtree from the left edge on.
-    if !whole {
+    if !starts_at_left_edge {
         proof.push(tree);
     }
     proof.reverse();
@@ -263,9 +265,9 @@ pub fn verify_consistency(
         return Err(BadProof);
     }
     if old_size == new_size || old_size == 0 {
-        let holds = if old_size == 0 { *old_root == empty_root() } else { true };
+        let old_root_valid = if old_size == 0 { *old_root == empty_root() } else { true };
         let same = old_size != new_size || old_root == new_root;
-        return if holds && same && proof.is_empty() { Ok(()) } else { Err(BadProof) };
+        return if old_root_valid && same && proof.is_empty() { Ok(()) } else { Err(BadProof) };
     }
     let (mut index, mut last) = (old_size - 1, new_size - 1);
     let climb = index.trailing_ones();

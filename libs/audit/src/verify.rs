@@ -183,7 +183,8 @@ pub fn verify_together<'a>(
     let trusted = trusted.into();
     let walks = walk_all(trusted, logs);
     let last = machines::last_roster(trusted, &walks);
-    let missing = last.nodes.iter().filter(|n| walks.iter().all(|walk| walk.machine != Machine::of(last, &n.name)));
+    let missing =
+        last.nodes.iter().filter(|n| walks.iter().all(|walk| walk.machine != Machine::in_roster(last, &n.name)));
     let missing = missing.map(|n| Finding { node: n.name.clone(), entry_index: None, problem: Problem::LogMissing });
     let mut missing: Vec<_> = missing.collect();
     match compare(trusted, walks) {
@@ -243,10 +244,10 @@ fn conclude<'a>(
         }
     }
     let (cross_log, mut warnings) = ledger.finish();
-    let (absent, not_yet) = omissions::check(&walks, scope);
-    warnings.extend(not_yet);
-    let (unlogged, not_yet_logged) = peer_messages::check(&walks);
-    warnings.extend(not_yet_logged);
+    let (omission_findings, omission_warnings) = omissions::check(&walks, scope);
+    warnings.extend(omission_warnings);
+    let (message_findings, message_warnings) = peer_messages::check(&walks);
+    warnings.extend(message_warnings);
     warnings.extend(walk::signed_after_retirement(&walks));
     let bundle_findings = bundles::check(&walks);
     let (machine_findings, former_logs) = machines::check(trusted, &walks);
@@ -258,8 +259,8 @@ fn conclude<'a>(
         reports.push(walk.report);
     }
     findings.extend(cross_log);
-    findings.extend(absent);
-    findings.extend(unlogged);
+    findings.extend(omission_findings);
+    findings.extend(message_findings);
     findings.extend(bundle_findings);
     findings.extend(machine_findings);
     if !findings.is_empty() {

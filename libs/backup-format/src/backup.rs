@@ -3,7 +3,7 @@
 //! without any key.
 
 use crate::error::{RecoveryError, text};
-use crate::{Decryptor, Kind, Label, RecoveryKey, cipher};
+use crate::{BackupKind, Decryptor, Label, RecoveryKey, cipher};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
@@ -147,7 +147,7 @@ impl Backup {
             version => return Err(RecoveryError::Version { version }),
         }
         let label = Label {
-            kind: lines.take("kind", Kind::parse)?,
+            kind: lines.take("kind", BackupKind::parse)?,
             cluster: lines.parsed("cluster")?,
             node: lines.parsed("node")?,
             name: lines.take("name", |name| is_plain(name).then(|| name.to_owned()))?,

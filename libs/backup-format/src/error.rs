@@ -20,8 +20,10 @@ pub enum RecoveryError {
          `tally-recover keygen`"
     )]
     NotAKey,
-    #[error("the recovery key file contains an unencrypted private key, which must stay offline: supply only the \
-         public key")]
+    #[error(
+        "the recovery key file contains an unencrypted private key, which must stay offline: supply only the \
+         public key"
+    )]
     PrivateInPublic,
     #[error("the locked private key in the recovery key file is damaged: use another copy of the file")]
     LockDamaged,

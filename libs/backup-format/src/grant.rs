@@ -1,7 +1,7 @@
 //! A grant lets one machine decrypt specific files while the recovery key stays offline. The grant is itself a backup,
 //! encrypted to a key that the machine generated. Its secret holds the plaintexts of those files' RSA ciphertexts.
 
-use crate::{Backup, Decryptor, Draft, Kind, Label, RecoveryError};
+use crate::{Backup, BackupKind, Decryptor, Draft, Label, RecoveryError};
 use std::collections::BTreeMap;
 use tally_domain::{ClusterId, Digest, NodeName, SecretBytes};
 
@@ -38,7 +38,7 @@ impl Grant {
             bytes.extend(key.expose());
         }
         let label =
-            Label { kind: Kind::Grant, cluster, name: node.to_string(), node, version: 1, id: self.recovery_key };
+            Label { kind: BackupKind::Grant, cluster, name: node.to_string(), node, version: 1, id: self.recovery_key };
         Draft { label, fields: BTreeMap::new(), wrapped: Vec::new(), secret: SecretBytes::new(bytes) }
     }
 
@@ -47,7 +47,7 @@ impl Grant {
     /// # Errors
     /// As [`Backup::open`]; [`RecoveryError::Damaged`].
     pub fn open(file: &Backup, machine: &dyn Decryptor) -> Result<Self, RecoveryError> {
-        if file.label.kind != Kind::Grant {
+        if file.label.kind != BackupKind::Grant {
             return Err(RecoveryError::Damaged { field: "kind" });
         }
         Self::read(file.label.id, file.open(machine)?.expose()).ok_or(RecoveryError::Damaged { field: "data" })

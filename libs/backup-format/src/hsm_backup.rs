@@ -7,7 +7,7 @@
 //! database rows. A "copy" is an HSM key wrapped under a single-use AES "carrier" key, which is in turn encrypted to
 //! the recovery key. A `Draft` is a backup file before encryption.
 
-use crate::{Backup, Decryptor, Draft, Kind, Label, RecoveryError};
+use crate::{Backup, BackupKind, Decryptor, Draft, Label, RecoveryError};
 use prost::Message;
 use rand_core::CryptoRng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,12 +84,12 @@ impl Machine {
     /// The label of its manifest, which each new one replaces.
     pub fn manifest_label(&self) -> Label {
         let (cluster, node) = (self.cluster.clone(), self.node.clone());
-        Label { kind: Kind::Manifest, cluster, name: node.to_string(), node, version: 1, id: self.id }
+        Label { kind: BackupKind::Manifest, cluster, name: node.to_string(), node, version: 1, id: self.id }
     }
 
     /// Returns a new, unique label. The previous file must not be overwritten, because the last manifest still refers
     /// to it.
-    fn fresh_label(&self, kind: Kind, name: &KeyName, version: u64, rng: &mut impl CryptoRng) -> Label {
+    fn fresh_label(&self, kind: BackupKind, name: &KeyName, version: u64, rng: &mut impl CryptoRng) -> Label {
         let mut label = Label { kind, name: name.to_string(), version, ..self.manifest_label() };
         rng.fill_bytes(label.id.0.split_at_mut(MACHINE_BYTES).1);
         label
@@ -97,7 +97,7 @@ impl Machine {
 
     /// Builds the unencrypted backup of one page of a token domain's rows.
     pub fn page_draft(&self, name: &KeyName, number: u32, page: &PageImage, rng: &mut impl CryptoRng) -> Draft {
-        let label = self.fresh_label(Kind::Cards, name, number.into(), rng);
+        let label = self.fresh_label(BackupKind::Cards, name, number.into(), rng);
         Draft { label, fields: BTreeMap::new(), wrapped: Vec::new(), secret: SecretBytes::new(page.encode_to_vec()) }
     }
 
@@ -114,7 +114,7 @@ impl Machine {
         let copies = image.copies.iter().filter(|copy| copy.recovery_key == recovery_key.0);
         let wrapped = copies.map(|copy| copy.carrier.clone()).collect();
         let mut fields = BTreeMap::new();
-        if label.kind == Kind::Domain {
+        if label.kind == BackupKind::Domain {
             let prefixes = image.pages.iter().filter_map(|page| page.digest.get(..PAGE_PREFIX_BYTES));
             fields.insert(PAGES.into(), prefixes.map(hex::encode).collect());
         }
@@ -164,16 +164,19 @@ impl Manifest {
 }
 
 /// Whether files of this kind belong to a manifest.
-pub fn is_hsm_backup(kind: Kind) -> bool {
-    matches!(kind, Kind::Manifest | Kind::Kek | Kind::Domain | Kind::Cards | Kind::HsmSigningKey)
+pub fn is_hsm_backup(kind: BackupKind) -> bool {
+    matches!(
+        kind,
+        BackupKind::Manifest | BackupKind::Kek | BackupKind::Domain | BackupKind::Cards | BackupKind::HsmSigningKey
+    )
 }
 
 /// The kind of a key's file.
-pub fn kind_of(record: &HsmKeyRecord) -> Kind {
+pub fn kind_of(record: &HsmKeyRecord) -> BackupKind {
     match record.material {
-        Material::Kek { .. } => Kind::Kek,
-        Material::Tokens { .. } => Kind::Domain,
-        Material::Signing(_) => Kind::HsmSigningKey,
+        Material::Kek { .. } => BackupKind::Kek,
+        Material::Tokens { .. } => BackupKind::Domain,
+        Material::Signing(_) => BackupKind::HsmSigningKey,
     }
 }
 
@@ -205,7 +208,7 @@ pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
         files.range(lower_bound..).next().is_some_and(|file| file.0.starts_with(prefix))
     };
     let has_pages = || key.hex_field(PAGES).is_ok_and(|prefixes| prefixes.chunks(PAGE_PREFIX_BYTES).all(is_present));
-    !key.fields.contains_key(FORMER_KEY) && (key.label.kind != Kind::Domain || has_pages())
+    !key.fields.contains_key(FORMER_KEY) && (key.label.kind != BackupKind::Domain || has_pages())
 }
 
 /// A key's decrypted file.

@@ -63,9 +63,9 @@ impl RecoveryKey {
         if text.contains("PRIVATE KEY-----") {
             return Err(RecoveryError::PrivateInPublic);
         }
-        let mut key = Self::from_spki(&block(&text, PUBLIC).ok_or(RecoveryError::NotAKey)?)?;
+        let mut key = Self::from_spki(&read_pem_block(&text, PUBLIC).ok_or(RecoveryError::NotAKey)?)?;
         if text.contains(LOCKED) {
-            let lock = block(&text, LOCKED).and_then(|bytes| LockedKey::from_bytes(&bytes, key.id()));
+            let lock = read_pem_block(&text, LOCKED).and_then(|bytes| LockedKey::from_bytes(&bytes, key.id()));
             key.lock = Some(lock.ok_or(RecoveryError::LockDamaged)?);
         }
         Ok(key)
@@ -201,7 +201,7 @@ pub(crate) fn short_id(Digest([a, b, c, d, ..]): Digest) -> u32 {
     u32::from_be_bytes([a, b, c, d])
 }
 
-fn block(text: &str, label: &str) -> Option<Vec<u8>> {
+fn read_pem_block(text: &str, label: &str) -> Option<Vec<u8>> {
     let (_, rest) = text.split_once(&format!("-----BEGIN {label}-----"))?;
     let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
     BASE64_STANDARD.decode(body.split_whitespace().collect::<String>()).ok()

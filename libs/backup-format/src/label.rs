@@ -11,7 +11,7 @@ pub const FILES_MAX: usize = 1_000_000;
 
 /// The kinds of backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
+pub enum BackupKind {
     /// A share of a threshold key, with the key's record.
     Share,
     /// The certificate of a key's record, signed by every participant. It has no secret.
@@ -33,7 +33,7 @@ pub enum Kind {
     Manifest,
 }
 
-impl Kind {
+impl BackupKind {
     const ALL: [Self; 9] = [
         Self::Share,
         Self::Certificate,
@@ -70,7 +70,7 @@ impl Kind {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label {
     /// Its kind.
-    pub kind: Kind,
+    pub kind: BackupKind,
     /// The node's cluster.
     pub cluster: ClusterId,
     /// The node that wrote it.

@@ -24,6 +24,6 @@ pub use backup::{Backup, Draft, FILE_MAX_BYTES, SECRET_MAX_BYTES};
 pub use error::RecoveryError;
 pub use grant::Grant;
 pub use key::{Decryptor, KEY_FILE_MAX_BYTES, KeyBits, PrivateKey, RecoveryKey};
-pub use label::{FILE_SUFFIX, FILES_MAX, Kind, Label};
+pub use label::{BackupKind, FILE_SUFFIX, FILES_MAX, Label};
 pub use recovery_share::{RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryShare};
 pub use split::{RECOVERY_SHARES_MAX, split, unlock};

@@ -3,14 +3,14 @@
 //!
 //! A `Draft` is a backup file before encryption. Its `Label` identifies the item and determines the file name.
 
-use crate::{Backup, Draft, Kind, Label, RecoveryError};
+use crate::{Backup, BackupKind, Draft, Label, RecoveryError};
 use prost::Message;
 use std::collections::BTreeMap;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, NodeName, SecretBytes};
 
 /// The label of a node's backup about one record.
-pub fn label(kind: Kind, record: &KeyRecord, node: &NodeName) -> Label {
+pub fn label(kind: BackupKind, record: &KeyRecord, node: &NodeName) -> Label {
     Label {
         kind,
         cluster: record.cluster.clone(),
@@ -23,11 +23,16 @@ pub fn label(kind: Kind, record: &KeyRecord, node: &NodeName) -> Label {
 
 /// The backup of a node's share, which is its 32-byte scalar.
 pub fn draft(record: &KeyRecord, node: &NodeName, scalar: SecretBytes) -> Draft {
-    Draft { label: label(Kind::Share, record, node), fields: fields(record, node), wrapped: Vec::new(), secret: scalar }
+    Draft {
+        label: label(BackupKind::Share, record, node),
+        fields: fields(record, node),
+        wrapped: Vec::new(),
+        secret: scalar,
+    }
 }
 
 /// The backup of an encoded certificate, either for the record or for the key's retirement or destruction.
-pub fn certificate_draft(kind: Kind, record: &KeyRecord, node: &NodeName, certificate: &[u8]) -> Draft {
+pub fn certificate_draft(kind: BackupKind, record: &KeyRecord, node: &NodeName, certificate: &[u8]) -> Draft {
     let mut fields = fields(record, node);
     fields.insert("certificate".into(), hex::encode(certificate));
     Draft { label: label(kind, record, node), fields, wrapped: Vec::new(), secret: SecretBytes::new(Vec::new()) }

@@ -24,7 +24,7 @@ const PAN_LIKE_DIGITS_MIN: usize = DIGITS_MIN as usize - 2;
 const PAN_LIKE_OTHERS_MAX: usize = 2;
 
 /// The minimum number of visible digits in a masked card number, and also of mask characters.
-const MASKED_PART: usize = 4;
+const MASKED_CHARS_MIN: usize = 4;
 
 /// The number of three-digit groups after the first group, in the shortest card number.
 const THOUSANDS_MIN: usize = 3;
@@ -43,7 +43,7 @@ pub enum PanCell {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CellKind {
     /// Up to four digits, like a card verification code whose leading zeros a spreadsheet may have removed.
-    Code,
+    VerificationCode,
     /// An expiry date.
     Expiry,
     /// A card brand.
@@ -56,18 +56,19 @@ pub enum CellKind {
 
 /// Splits a line into raw cells. A separator inside quotes is text.
 pub fn split(line: &str, separator: char) -> Vec<&str> {
-    let (mut cells, mut from, mut is_quoted, mut inside, mut fresh) = (Vec::new(), 0, false, false, true);
+    let (mut cells, mut from, mut is_quoted, mut inside_quotes, mut at_cell_start) =
+        (Vec::new(), 0, false, false, true);
     for (at, c) in line.char_indices() {
         match c {
             // A doubled quote closes the quoting and reopens it.
-            '"' if is_quoted || fresh => (is_quoted, inside) = (true, !inside),
-            c if c == separator && !inside => {
+            '"' if is_quoted || at_cell_start => (is_quoted, inside_quotes) = (true, !inside_quotes),
+            c if c == separator && !inside_quotes => {
                 cells.push(line.get(from..at).unwrap_or_default());
-                (from, is_quoted, fresh) = (at + c.len_utf8(), false, true);
+                (from, is_quoted, at_cell_start) = (at + c.len_utf8(), false, true);
             }
             // A formula may begin with text, as in ="4111…".
             c if c == '=' || is_blank(c) => {}
-            _ => fresh = false,
+            _ => at_cell_start = false,
         }
     }
     cells.push(line.get(from..).unwrap_or_default());
@@ -200,8 +201,8 @@ pub fn is_scientific_id(text: &str) -> bool {
 pub fn is_masked(text: &str) -> bool {
     let is_mask = |c: &char| matches!(c, '*' | 'x' | 'X' | '#' | '\u{2022}' | '\u{25cf}');
     text.chars().all(|c| c.is_ascii_digit() || is_mask(&c) || is_separator(c))
-        && text.chars().filter(is_mask).count() >= MASKED_PART
-        && text.bytes().filter(u8::is_ascii_digit).count() >= MASKED_PART
+        && text.chars().filter(is_mask).count() >= MASKED_CHARS_MIN
+        && text.bytes().filter(u8::is_ascii_digit).count() >= MASKED_CHARS_MIN
 }
 
 /// Returns whether the text is a placeholder for a missing customer. Storing it would put many people's cards under one
@@ -286,7 +287,7 @@ pub fn classify(text: &str) -> CellKind {
     }
     let is_number = text.bytes().all(|b| b.is_ascii_digit());
     if is_number && text.len() <= 4 {
-        return CellKind::Code;
+        return CellKind::VerificationCode;
     }
     let month = |text: &str| {
         text.parse::<u8>().is_ok_and(|month| (1..=12).contains(&month))

@@ -39,16 +39,16 @@ impl ColumnOptions {
     /// always `Role::Secret`, whatever the options say.
     pub fn role(&self, name: &str, index: Option<usize>) -> Role {
         let detected = names::role(name);
-        let is = |selector: &String| {
+        let selects_column = |selector: &String| {
             let same = selector.trim() == name.trim()
                 || (!normalized(name).is_empty() && normalized(selector) == normalized(name));
             (same && !name.is_empty()) || index.is_some_and(|index| selector.trim() == (index + 1).to_string())
         };
         match detected {
             Role::Secret => Role::Secret,
-            _ if self.ignore_column.iter().any(is) => Role::Ignored,
-            _ if self.number_column.as_ref().is_some_and(is) => Role::Number,
-            _ if self.subject_column.as_ref().is_some_and(is) => Role::Subject,
+            _ if self.ignore_column.iter().any(selects_column) => Role::Ignored,
+            _ if self.number_column.as_ref().is_some_and(selects_column) => Role::Number,
+            _ if self.subject_column.as_ref().is_some_and(selects_column) => Role::Subject,
             Role::Number if self.number_column.is_some() => Role::Unknown,
             Role::Subject if self.subject_column.is_some() => Role::Unknown,
             detected => detected,
@@ -130,8 +130,8 @@ pub fn personal_names_error(name: &str, index: Option<usize>) -> UsageError {
 
 /// Builds the error for unrecognized columns, with the options that make the file importable.
 pub fn unknown_columns_error(names: &[(&str, Option<usize>)]) -> UsageError {
-    let all = |of: &dyn Fn(&str, Option<usize>) -> String, between: &str| {
-        names.iter().map(|(name, index)| of(name, *index)).collect::<Vec<_>>().join(between)
+    let all = |describe: &dyn Fn(&str, Option<usize>) -> String, between: &str| {
+        names.iter().map(|(name, index)| describe(name, *index)).collect::<Vec<_>>().join(between)
     };
     let (are, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
     let one = if names.len() == 1 { "it" } else { "one of them" };

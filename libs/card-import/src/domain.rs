@@ -49,8 +49,8 @@ pub async fn check(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> a
 }
 
 /// Builds the error for subjects that the domain does not store, with the ways to import the file anyway.
-pub fn subjects_unsupported_error(reading: &RowParser) -> UsageError {
-    let (name, index) = reading.subject();
+pub fn subjects_unsupported_error(parser: &RowParser) -> UsageError {
+    let (name, index) = parser.subject();
     UsageError(format!(
         "the token domain does not store subjects, because a card gets the same card token regardless of the \
          cardholder: run the same command with {}, or use a domain that reuses tokens per subject",

@@ -30,7 +30,7 @@ pub struct Layout {
     /// The columns, from left to right.
     pub columns: Vec<Column>,
     /// The number of the table's first line after any headings.
-    pub first: u64,
+    pub first_row_line: u64,
     /// Whether the second column is assumed to hold customer numbers only because of its position.
     pub by_position: bool,
 }
@@ -53,17 +53,17 @@ impl Layout {
         if options.number_column.is_none() {
             infer_pan_column(&mut columns, &has_card);
         }
-        let of = |role: Role| {
+        let columns_with_role = |role: Role| {
             let places = columns.iter().enumerate().filter(move |(_, column)| column.role == role);
             places.map(|(index, column)| (column.name.as_str(), Some(index))).collect::<Vec<_>>()
         };
-        if let Some((name, index)) = of(Role::Secret).first() {
+        if let Some((name, index)) = columns_with_role(Role::Secret).first() {
             return Err(sensitive_column_error(name, *index));
         }
         for (role, word, message) in
             [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer ID")]
         {
-            if let [(name, index), (other, at), ..] = of(role).as_slice() {
+            if let [(name, index), (other, at), ..] = columns_with_role(role).as_slice() {
                 return Err(UsageError(format!(
                     "{} and {} are both named as {message}: select one, for example with {}, and skip the other with \
                      {}",
@@ -74,19 +74,20 @@ impl Layout {
                 )));
             }
         }
-        let unnamed: Vec<_> = of(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
-        let is_known = !of(Role::Number).is_empty() && unnamed.is_empty();
-        if !is_known && unnamed.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
+        let unrecognized: Vec<_> =
+            columns_with_role(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
+        let is_known = !columns_with_role(Role::Number).is_empty() && unrecognized.is_empty();
+        if !is_known && unrecognized.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
             return Err(UsageError(
                 "some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into(),
             ));
         }
-        if of(Role::Number).is_empty() {
-            let holder = unnamed.iter().find(|(_, index)| index.is_some_and(has_card));
+        if columns_with_role(Role::Number).is_empty() {
+            let holder = unrecognized.iter().find(|(_, index)| index.is_some_and(has_card));
             return Err(no_pan_column_error(holder.copied()));
         }
-        if !unnamed.is_empty() {
-            return Err(unknown_columns_error(&unnamed));
+        if !unrecognized.is_empty() {
+            return Err(unknown_columns_error(&unrecognized));
         }
         // A single heading such as `pan` does not describe a second column.
         let by_position = columns.len() == 1 && options.subject_column.is_none();
@@ -96,7 +97,7 @@ impl Layout {
         if options.subject_column.is_some() && !columns.iter().any(|column| column.role == Role::Subject) {
             return Err(UsageError("--subject-column names no column of the file".into()));
         }
-        Ok(Self { separator, columns, first, by_position })
+        Ok(Self { separator, columns, first_row_line: first, by_position })
     }
 
     /// Builds the layout of a table without headings, from its first card.
@@ -148,7 +149,7 @@ impl Layout {
             )));
         }
         let columns = roles.into_iter().map(|role| Column { name: String::new(), role }).collect();
-        Ok(Self { separator, columns, first, by_position })
+        Ok(Self { separator, columns, first_row_line: first, by_position })
     }
 
     /// Returns whether the columns have headings.
@@ -249,23 +250,24 @@ impl<'a> HeaderScanner<'a> {
         }
         let separators = self.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
         // Among the separators that yield a wanted cell, pick the one that produces the most columns.
-        let best = |line: &'_ str, wanted: &dyn Fn(&str) -> bool| {
+        let best_separator = |line: &'_ str, wanted: &dyn Fn(&str) -> bool| {
             let found =
                 separators.iter().filter(|separator| cells::split(line, **separator).iter().any(|cell| wanted(cell)));
             found.copied().max_by_key(|separator| cells::split(line, *separator).len())
         };
-        let several =
+        let separator_if_used =
             |line: &str, separator: char| cells::has_separator(line, separator).then_some(separator).or(self.separator);
         let is_number = |cell: &str| {
             let name = cells::text(cell).unwrap_or_default();
             !name.is_empty() && self.options.role(name, None) == Role::Number
         };
-        if let Some(separator) = best(line, &is_number) {
+        if let Some(separator) = best_separator(line, &is_number) {
             let cells = cells::split(line, separator);
-            let layout = Layout::from_headings(self.options, (&cells, &[]), several(line, separator), number + 1);
+            let layout =
+                Layout::from_headings(self.options, (&cells, &[]), separator_if_used(line, separator), number + 1);
             return layout.map(Some).map_err(|why| in_line(number, why));
         }
-        if let Some(separator) = best(line, &cells::looks_like_pan) {
+        if let Some(separator) = best_separator(line, &cells::looks_like_pan) {
             let cells = cells::split(line, separator);
             let filled = |cells: &[&str]| cells.iter().filter(|cell| !cells::is_empty(cell)).count();
             if let Some((heading, above)) = &self.above {
@@ -275,7 +277,7 @@ impl<'a> HeaderScanner<'a> {
                     return layout.map(Some).map_err(|why| in_line(*heading, why));
                 }
             }
-            let layout = Layout::from_positions(self.options, &cells, several(line, separator), number);
+            let layout = Layout::from_positions(self.options, &cells, separator_if_used(line, separator), number);
             return layout.map(Some).map_err(|why| in_line(number, why));
         }
         if separators.iter().any(|separator| cells::has_separator(line, *separator)) {

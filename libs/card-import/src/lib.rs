@@ -177,12 +177,12 @@ impl Survey {
     fn columns(&self) -> Value {
         let columns = self.parser.layout.iter().flat_map(|layout| layout.columns.iter().zip(1_u32..));
         let one = |(column, place): (&layout::Column, u32)| {
-            let message = match column.role {
+            let role_name = match column.role {
                 Role::Number => "number",
                 Role::Subject => "subject",
                 Role::Ignored | Role::Unknown | Role::Secret => "ignored",
             };
-            json!({ "column": place, "name": column.name, "read_as": message })
+            json!({ "column": place, "name": column.name, "read_as": role_name })
         };
         columns.map(one).collect()
     }
@@ -190,7 +190,7 @@ impl Survey {
     /// Describes how each column is interpreted, as text.
     fn column_lines(&self) -> Vec<String> {
         let Some(layout) = &self.parser.layout else { return Vec::new() };
-        let of = |name: &str, role: Role| {
+        let role_line = |name: &str, role: Role| {
             let matching = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
             let matching: Vec<_> = matching.map(|(place, column)| columns::label(&column.name, Some(place))).collect();
             (!matching.is_empty()).then(|| field(name, matching.join(", ")))
@@ -200,32 +200,37 @@ impl Survey {
             let lines: Vec<_> = left_out.iter().map(u64::to_string).collect();
             field("skipped lines", format!("{} (headings, titles or totals)", lines.join(", ")))
         });
-        [of("card number", Role::Number), of("subject", Role::Subject), of("ignored", Role::Ignored), lines]
-            .into_iter()
-            .flatten()
-            .collect()
+        [
+            role_line("card number", Role::Number),
+            role_line("subject", Role::Subject),
+            role_line("ignored", Role::Ignored),
+            lines,
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 
     /// Builds the output of a dry run.
     fn render_dry_run(&self, file: &str, domain_check: Option<&DomainCheck>) -> CommandOutput {
-        let LineStats { first, rejected: wrong, first_rejected: named, .. } = &self.stats;
+        let LineStats { first, rejected: rejected_count, first_rejected: rejected_examples, .. } = &self.stats;
         let mut text =
             vec![format!("{file} can be imported; nothing was sent"), field("encoding", self.encoding.name())];
         text.extend(domain_check.map(|domain_check| field("domain", &domain_check.text)));
         text.extend(self.column_lines());
         let masked =
             first.as_ref().map_or_else(String::new, |(line, card)| format!(", the first {card} in line {line}"));
-        text.push(field("cards", format!("{}{masked}", self.stats.good())));
-        text.push(field("invalid lines", wrong));
-        text.extend(named.iter().map(|(line, why)| field(&format!("  line {line}"), why)));
+        text.push(field("cards", format!("{}{masked}", self.stats.valid_cards())));
+        text.push(field("invalid lines", rejected_count));
+        text.extend(rejected_examples.iter().map(|(line, why)| field(&format!("  line {line}"), why)));
         let document = json!({
             "dry_run": true, "domain_checked": domain_check.is_some_and(|domain_check| domain_check.is_checked),
             "encoding": self.encoding.name(), "columns": self.columns(), "left_out": self.stats.skipped,
-            "cards": self.stats.good(), "wrong": wrong,
+            "cards": self.stats.valid_cards(), "wrong": rejected_count,
             "first": first.as_ref().map(|(line, card)| json!({ "line": line, "card": card })),
-            "named": named.iter().map(|(line, why)| json!({ "line": line, "why": why })).collect::<Vec<_>>(),
+            "named": rejected_examples.iter().map(|(line, why)| json!({ "line": line, "why": why })).collect::<Vec<_>>(),
         });
-        CommandOutput::with_exit(if *wrong == 0 { Exit::Done } else { Exit::Other }, text.join("\n"), document)
+        CommandOutput::with_exit(if *rejected_count == 0 { Exit::Done } else { Exit::Other }, text.join("\n"), document)
     }
 }
 
@@ -276,7 +281,7 @@ async fn stream_file(
                     (ended, read_to_end) = (true, true);
                     break;
                 };
-                read.store(lines.read(), Ordering::Relaxed);
+                read.store(lines.bytes_read(), Ordering::Relaxed);
                 if number <= from {
                     continue;
                 }
@@ -353,8 +358,8 @@ fn import_id(domain: &KeyName, source: &tally_domain::Digest, options: &ColumnOp
     let mut hash = tally_domain::digest::TaggedHash::new("tally/v1/token-import")
         .field(domain.as_str().as_bytes())
         .field(&source.0);
-    for (of, name) in options.all() {
-        hash = hash.field(of.as_bytes()).field(name.as_bytes());
+    for (role, name) in options.all() {
+        hash = hash.field(role.as_bytes()).field(name.as_bytes());
     }
     hash.finish().0.get(..16).and_then(RequestId::from_slice).context("cannot derive the import ID")
 }

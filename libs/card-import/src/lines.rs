@@ -54,11 +54,11 @@ pub struct Lines<R> {
     carry_len: usize,
     text: Zeroizing<Vec<u8>>,
     at: usize,
-    after_return: bool,
+    after_carriage_return: bool,
     /// Lines that have been read ahead.
     lookahead: VecDeque<Line>,
     number: u64,
-    read: u64,
+    bytes_read: u64,
     hash: Sha256,
 }
 
@@ -102,7 +102,7 @@ fn unsupported_format(start: &[u8]) -> Option<String> {
 }
 
 /// Returns whether a JSON object or a quoted cell is still open. Quotes inside a cell are doubled.
-fn is_open(text: &str) -> bool {
+fn is_unterminated(text: &str) -> bool {
     match object_in(text) {
         Some(object) => object_length(object).is_none(),
         None => text.bytes().filter(|b| *b == b'"').count() % 2 == 1,
@@ -129,17 +129,17 @@ impl<R: Read> Lines<R> {
             // Two bytes of UTF-16 are three of UTF-8 at most.
             text: Zeroizing::new(Vec::with_capacity(2 * BLOCK_BYTES)),
             at: 0,
-            after_return: false,
+            after_carriage_return: false,
             lookahead: VecDeque::new(),
             number: 0,
-            read: 0,
+            bytes_read: 0,
             hash: Sha256::new(),
         }
     }
 
     /// How many bytes were read so far.
-    pub fn read(&self) -> u64 {
-        self.read
+    pub fn bytes_read(&self) -> u64 {
+        self.bytes_read
     }
 
     /// How many lines there were so far.
@@ -164,7 +164,7 @@ impl<R: Read> Lines<R> {
     /// [`UsageError`] if the file is not text, or an I/O error.
     pub fn next(&mut self) -> anyhow::Result<Option<Line>> {
         let Some(first) = self.peek(0)? else { return Ok(None) };
-        let Some(text) = first.text.as_deref().filter(|text| is_open(text)) else {
+        let Some(text) = first.text.as_deref().filter(|text| is_unterminated(text)) else {
             return Ok(self.lookahead.pop_front());
         };
         let mut row = Zeroizing::new(String::with_capacity(LINE_MAX_BYTES));
@@ -177,7 +177,7 @@ impl<R: Read> Lines<R> {
             }
             row.push('\n');
             row.push_str(text);
-            if !is_open(&row) {
+            if !is_unterminated(&row) {
                 if !is_row(&row) {
                     break;
                 }
@@ -205,7 +205,7 @@ impl<R: Read> Lines<R> {
                 return Ok(begun.then(|| self.line(&line, too_long)));
             }
             let rest = self.text.get(self.at..).unwrap_or_default();
-            if std::mem::take(&mut self.after_return) && rest.first() == Some(&b'\n') {
+            if std::mem::take(&mut self.after_carriage_return) && rest.first() == Some(&b'\n') {
                 self.at += 1;
                 continue;
             }
@@ -223,7 +223,7 @@ impl<R: Read> Lines<R> {
             }
             self.at += chunk.len();
             if end.is_some() {
-                self.after_return = self.text.get(self.at) == Some(&b'\r');
+                self.after_carriage_return = self.text.get(self.at) == Some(&b'\r');
                 self.at += 1;
                 return Ok(Some(self.line(&line, too_long)));
             }
@@ -239,19 +239,19 @@ impl<R: Read> Lines<R> {
 
     /// Reads the next block and converts it to UTF-8. Returns false at the end of the file.
     fn fill(&mut self) -> anyhow::Result<bool> {
-        let mut got = self.carry_len;
-        while let Some(free) = self.block.get_mut(got..).filter(|free| !free.is_empty()) {
+        let mut filled_len = self.carry_len;
+        while let Some(free) = self.block.get_mut(filled_len..).filter(|free| !free.is_empty()) {
             match self.source.read(free) {
                 Ok(0) => break,
-                Ok(n) => got += n,
+                Ok(n) => filled_len += n,
                 Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e.into()),
             }
         }
-        let (new, last) = (got - self.carry_len, got < BLOCK_BYTES);
-        self.hash.update(self.block.get(self.carry_len..got).unwrap_or_default());
-        self.read += new as u64;
-        let block = self.block.get(..got).unwrap_or_default();
+        let (new, last) = (filled_len - self.carry_len, filled_len < BLOCK_BYTES);
+        self.hash.update(self.block.get(self.carry_len..filled_len).unwrap_or_default());
+        self.bytes_read += new as u64;
+        let block = self.block.get(..filled_len).unwrap_or_default();
         let (encoding, mark) = match self.encoding {
             Some(encoding) => (encoding, 0),
             None => {
@@ -274,7 +274,7 @@ impl<R: Read> Lines<R> {
             Encoding::Utf32(little_endian) => utf32(bytes, little_endian, &mut self.text),
         };
         self.carry_len = bytes.len() - used;
-        self.block.copy_within(mark + used..got, 0);
+        self.block.copy_within(mark + used..filled_len, 0);
         if last && self.carry_len > 0 {
             self.carry_len = 0;
             push(char::REPLACEMENT_CHARACTER, &mut self.text);

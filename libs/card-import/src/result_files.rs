@@ -37,9 +37,9 @@ pub fn open_for_resume(path: &Path, heading: &str, last: Option<u64>) -> anyhow:
     let Some(lines) = text.strip_prefix(heading) else {
         // An import that failed immediately leaves only a heading. The next import may reuse the file with other
         // options.
-        let is_only_begun =
+        let has_only_heading =
             text.starts_with("import,") && text.len() == heading.len() && text.find('\n') == Some(text.len() - 1);
-        if !heading.starts_with(text.as_str()) && !is_only_begun {
+        if !heading.starts_with(text.as_str()) && !has_only_heading {
             return Err(unrelated_file().into());
         }
         file.set_len(0)?;

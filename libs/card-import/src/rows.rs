@@ -128,7 +128,7 @@ pub struct RowParser {
     /// The table's columns. `None` if no table has been found, as in an NDJSON file.
     pub layout: Option<Layout>,
     /// The first line with a JSON object, if there is one.
-    pub objects: Option<u64>,
+    pub first_json_line: Option<u64>,
     /// Whether a spreadsheet has truncated numbers in this file. If so, long numbers that look truncated are rejected
     /// even with a valid check digit.
     pub has_truncation: bool,
@@ -146,9 +146,9 @@ impl RowParser {
         }
         match &self.layout {
             _ if is_blank(line) => Ok(ParsedLine::Empty),
-            Some(layout) if number >= layout.first => self.row(layout, line),
-            Some(layout) if number + 1 == layout.first && layout.has_headings() => Ok(ParsedLine::Skipped),
-            _ if self.objects.is_some_and(|first| number > first) => Ok(ParsedLine::Rejected(LineError::Json)),
+            Some(layout) if number >= layout.first_row_line => self.row(layout, line),
+            Some(layout) if number + 1 == layout.first_row_line && layout.has_headings() => Ok(ParsedLine::Skipped),
+            _ if self.first_json_line.is_some_and(|first| number > first) => Ok(ParsedLine::Rejected(LineError::Json)),
             // Titles can contain dates, but a damaged card must not be skipped as a title.
             layout
                 if line.contains(|c: char| c.is_ascii_digit())
@@ -191,11 +191,11 @@ impl RowParser {
         if !matches!(read, PanCell::Card(_)) && first.is_some_and(names::is_total) {
             return Ok(ParsedLine::Skipped);
         }
-        let is_known = |place: usize| {
+        let has_role = |place: usize| {
             layout.columns.get(place).is_some_and(|column| column.role != Role::Unknown)
                 || self.options.role("", Some(place)) == Role::Ignored
         };
-        let unnamed = |(place, cell): (usize, &&str)| (!is_known(place) && !cells::is_empty(cell)).then_some(place);
+        let unnamed = |(place, cell): (usize, &&str)| (!has_role(place) && !cells::is_empty(cell)).then_some(place);
         if let Some(place) = cells.iter().enumerate().find_map(unnamed) {
             return Ok(ParsedLine::Rejected(LineError::Unnamed { place }));
         }

@@ -69,10 +69,10 @@ pub struct LineStats {
     /// enough to be truncated, and record whether at least one was certainly truncated.
     truncated_subjects: AffectedLines,
     long_subjects: u64,
-    is_certain: bool,
+    is_truncation_certain: bool,
     /// The count of lines with digits above the table, and the first few of them. They are titles if the table has
     /// headings.
-    above: u64,
+    lines_above_table: u64,
     first_above: Vec<u64>,
 }
 
@@ -112,7 +112,7 @@ struct CellKindCounts {
 impl CellKindCounts {
     fn count(&mut self, kind: CellKind) {
         match kind {
-            CellKind::Code => self.codes += 1,
+            CellKind::VerificationCode => self.codes += 1,
             CellKind::Expiry => self.expiries += 1,
             CellKind::Brand => self.brands += 1,
             CellKind::Empty => {}
@@ -153,7 +153,7 @@ impl Survey {
 
 impl LineStats {
     /// Returns the number of valid cards.
-    pub fn good(&self) -> u64 {
+    pub fn valid_cards(&self) -> u64 {
         self.cards - self.invalid_pans
     }
 
@@ -190,13 +190,13 @@ impl LineStats {
                     }
                     PanCell::Invalid(_, why) => {
                         self.invalid_pans += 1;
-                        self.refuse(number, &why);
+                        self.record_rejection(number, &why);
                     }
-                    PanCell::Truncated => self.refuse(number, &LineError::Truncated),
+                    PanCell::Truncated => self.record_rejection(number, &LineError::Truncated),
                 }
             }
             ParsedLine::Rejected(LineError::NoCard) => {
-                self.above += 1;
+                self.lines_above_table += 1;
                 if self.first_above.len() < LISTED_MAX {
                     self.first_above.push(number);
                 }
@@ -206,7 +206,7 @@ impl LineStats {
                     LineError::PlaceholderSubject => self.placeholders.add(number),
                     LineError::SubjectTruncated => {
                         self.truncated_subjects.add(number);
-                        (self.long_subjects, self.is_certain) = (self.long_subjects + 1, true);
+                        (self.long_subjects, self.is_truncation_certain) = (self.long_subjects + 1, true);
                     }
                     LineError::Truncated => {
                         self.truncated += 1;
@@ -215,7 +215,7 @@ impl LineStats {
                     LineError::Subject { kind, .. } if by_position => self.cell_kinds.count(*kind),
                     _ => {}
                 }
-                self.refuse(number, &bad);
+                self.record_rejection(number, &bad);
             }
         }
     }
@@ -227,7 +227,7 @@ impl LineStats {
             self.long_subjects += 1;
             if looks_truncated(subject) {
                 self.truncated_subjects.add(number);
-                self.is_certain |= subject.len() > SPREADSHEET_DIGITS + 1;
+                self.is_truncation_certain |= subject.len() > SPREADSHEET_DIGITS + 1;
             }
         }
     }
@@ -243,7 +243,7 @@ impl LineStats {
             )));
         }
         let are_truncated = self.truncated_subjects.count * 2 > self.long_subjects
-            && (self.is_certain || self.truncated_subjects.count > 1);
+            && (self.is_truncation_certain || self.truncated_subjects.count > 1);
         match self.truncated_subjects.to_text().filter(|_| are_truncated && parser.options.subject_column.is_none()) {
             Some(lines) => Err(UsageError(format!(
                 "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the \
@@ -255,7 +255,7 @@ impl LineStats {
         }
     }
 
-    fn refuse(&mut self, number: u64, why: &dyn Display) {
+    fn record_rejection(&mut self, number: u64, why: &dyn Display) {
         self.rejected += 1;
         if self.first_rejected.len() < LISTED_MAX {
             self.first_rejected.push((number, why.to_string()));
@@ -271,7 +271,7 @@ impl LineStats {
             self.skipped.extend(above);
             self.skipped.sort_unstable();
         } else {
-            self.rejected += self.above;
+            self.rejected += self.lines_above_table;
             self.first_rejected.splice(0..0, above.into_iter().map(|line| (line, LineError::NoCard.to_string())));
         }
         if let Some(first) = self.first_truncated {
@@ -288,7 +288,7 @@ impl LineStats {
             self.cards -= self.maybe_truncated;
             self.rejected += self.maybe_truncated;
         }
-        match (self.good(), self.first_rejected.first()) {
+        match (self.valid_cards(), self.first_rejected.first()) {
             (0, Some((line, why))) => Err(UsageError(format!("no line of the file can be read. Line {line}: {why}"))),
             (0, None) => Err(UsageError("there is no card number in the file".into())),
             _ if parser.options.subject_column.is_some() && self.subjects == 0 => {
@@ -306,13 +306,13 @@ impl LineStats {
 pub fn survey(source: impl io::Read, options: &ColumnOptions, read: &AtomicU64) -> anyhow::Result<Survey> {
     let (mut lines, mut scanner, mut stats) = (Lines::new(source), HeaderScanner::new(options), LineStats::default());
     let mut separator_found_late = false;
-    let mut parser = RowParser { options: options.clone(), layout: None, objects: None, has_truncation: false };
+    let mut parser = RowParser { options: options.clone(), layout: None, first_json_line: None, has_truncation: false };
     while let Some(Line { number, text }) = lines.next()? {
-        read.store(lines.read(), Ordering::Relaxed);
+        read.store(lines.bytes_read(), Ordering::Relaxed);
         let text = text.as_ref().map(|text| text.as_str());
         let is_object = text.is_some_and(|text| object_in(text).is_some());
         match (&mut parser.layout, text) {
-            (_, Some(_)) if is_object => drop(parser.objects.get_or_insert(number)),
+            (_, Some(_)) if is_object => drop(parser.first_json_line.get_or_insert(number)),
             (Some(layout), Some(text)) => separator_found_late |= layout.detect_separator(text),
             (None, Some(text)) => parser.layout = scanner.scan_line(number, text)?,
             (_, None) => {}

@@ -28,7 +28,7 @@ fn read_as(file: &[u8], options: &ColumnOptions) -> Result<(Vec<SentRow>, Vec<Re
     assert_eq!(lines.count(), survey.lines);
     assert!(cards.len() as u64 <= survey.rows(), "more than was counted");
     if !survey.separator_found_late {
-        let wrong = bad.len() as u64 + survey.stats.cards - survey.stats.good();
+        let wrong = bad.len() as u64 + survey.stats.cards - survey.stats.valid_cards();
         assert_eq!((cards.len() as u64, wrong), (survey.stats.cards, survey.stats.rejected), "the two passes disagree");
     }
     Ok((cards, bad))

@@ -10,7 +10,7 @@ const DIGITS: usize = 40;
 
 /// Chains whose wallets put the chain id into the checksum (EIP-1191, "adopted_eip1191"): Rootstock and its test
 /// network.
-const WITH_CHAIN_ID: [u64; 2] = [30, 31];
+const EIP1191_CHAINS: [u64; 2] = [30, 31];
 
 /// The reason that a text is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,8 @@ pub fn parse_evm_address(text: &str) -> Result<[u8; 20], ChainError> {
     parse_evm_address_on(&[], text)
 }
 
-/// Reads an address on one of these chains. Accepts the EIP-55 checksum, and also the EIP-1191 checksum on chains that use it.
+/// Reads an address on one of these chains. Accepts the EIP-55 checksum, and also the EIP-1191 checksum on chains that
+/// use it.
 ///
 /// # Errors
 /// [`ChainError::Address`].
@@ -81,8 +82,8 @@ pub fn parse_evm_address_on(chain_ids: &[u64], text: &str) -> Result<[u8; 20], C
         _ => return Err(bad(BadAddress::Length { digits: digits.len() })),
     };
     let one_case = !digits.bytes().any(|b| b.is_ascii_uppercase()) || !digits.bytes().any(|b| b.is_ascii_lowercase());
-    let own = chain_ids.iter().filter(|id| WITH_CHAIN_ID.contains(id));
-    let checksums = || std::iter::once(None).chain(own.map(|id| Some(*id)));
+    let eip1191_chains = chain_ids.iter().filter(|id| EIP1191_CHAINS.contains(id));
+    let checksums = || std::iter::once(None).chain(eip1191_chains.map(|id| Some(*id)));
     if one_case || checksums().any(|chain_id| address.to_checksum(chain_id) == text) {
         Ok(address.into_array())
     } else {

@@ -69,7 +69,7 @@ impl Chain for Bitcoin {
         let of_type = |kind: &AddressType| {
             Some(WalletAddress { network, kind: kind.as_str(), address: address(public_key, *kind, network).ok()? })
         };
-        AddressType::of(scheme).iter().map(of_type).collect()
+        AddressType::for_scheme(scheme).iter().map(of_type).collect()
     }
 
     fn expires(&self, _transaction: &[u8]) -> bool {

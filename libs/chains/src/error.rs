@@ -83,8 +83,8 @@ pub enum ChainError {
     RawNeedsHsm,
     /// Neither a digest nor a digest and a Merkle root.
     #[error(
-        "a raw digest for a Taproot key must be 32 bytes long and not all zeros, followed by the 32-byte Merkle root if the \
-         output has scripts"
+        "a raw digest for a Taproot key must be 32 bytes long and not all zeros, followed by the 32-byte Merkle root \
+         if the output has scripts"
     )]
     RawOutput,
     /// Not 32 bytes, or all of them zero.
@@ -162,7 +162,10 @@ pub enum ChainError {
         main: ExactNetwork,
     },
     /// Content of Bitcoin or Solana was given to a decoder that does not know the key.
-    #[error("the content can only be read together with its key, because Bitcoin and Solana decoding needs the key's addresses; this is a bug")]
+    #[error(
+        "the content can only be read together with its key, because Bitcoin and Solana decoding needs the key's \
+         addresses; this is a bug"
+    )]
     NeedsWallet,
     /// A signature matches no part of the content, or was made by the wrong key.
     #[error("a signature does not belong to the content: it was made for other bytes or by another key; this is a bug")]

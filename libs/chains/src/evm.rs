@@ -124,8 +124,8 @@ const ALLOWANCE_BITS: [usize; 4] = [96, 128, 160, 256];
 /// Returns the cap of an allowance. By convention the maximum value of a type means unlimited, and is never
 /// decremented. The contract's type is unknown here, so the maximum of each width counts as unlimited.
 pub(crate) fn allowance_cap(n: U256) -> AllowanceCap {
-    let all = ALLOWANCE_BITS.iter().any(|bits| n == U256::MAX >> (U256::BITS - bits));
-    if all { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount(n)) }
+    let is_type_maximum = ALLOWANCE_BITS.iter().any(|bits| n == U256::MAX >> (U256::BITS - bits));
+    if is_type_maximum { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount(n)) }
 }
 
 pub(crate) fn lower_hex(address: Address) -> String {

@@ -85,7 +85,8 @@ fn bytes(scheme: HsmScheme, content: &[u8]) -> ToSign {
 }
 
 fn raw_digest(scheme: HsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
-    // Reject a zero digest. An ECDSA signature on it can be forged from the public key, and no known message hashes to it.
+    // Reject a zero digest. An ECDSA signature on it can be forged from the public key, and no known message hashes to
+    // it.
     let digest = Digest::from_slice(content).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawDigest)?;
     Ok(match scheme {
         HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),

@@ -7,7 +7,8 @@ use tally_domain::{DerivationPath, Digest};
 /// One signature to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Job {
-    /// The derivation path of the signing key. If the payload names none, it is `m` until [`Jobs::within`] substitutes the intent's path.
+    /// The derivation path of the signing key. If the payload names none, it is `m` until [`Jobs::within`] substitutes
+    /// the intent's path.
     pub path: DerivationPath,
     /// The data that the child key signs.
     pub to_sign: ToSign,

@@ -34,7 +34,8 @@ const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 /// programs write them without quotes. This applies to integers beyond 64 bits, and to large numbers with a point or an
 /// exponent that have more digits than a double. Only numbers nested deeper than `below` are affected.
 ///
-/// Such a number becomes text if a double holds it, and else `{"$bigint":"..."}`. The EIP-712 decoder rejects the `$bigint` form, because JavaScript wallets would round that number and sign a different value.
+/// Such a number becomes text if a double holds it, and else `{"$bigint":"..."}`. The EIP-712 decoder rejects the
+/// `$bigint` form, because JavaScript wallets would round that number and sign a different value.
 ///
 /// # Errors
 /// [`NotJson`].
@@ -71,7 +72,8 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     NotJson { line, column, what }
 }
 
-/// Rewrites the numbers that `serde_json` would round. One that a double represents exactly becomes a string, and any other becomes a `$bigint` object.
+/// Rewrites the numbers that `serde_json` would round. One that a double represents exactly becomes a string, and any
+/// other becomes a `$bigint` object.
 fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
     let (mut out, mut copied) = (String::new(), 0);
     for number in numbers(text).filter(|number| number.depth > below && is_rounded(number.text)) {

@@ -1,4 +1,5 @@
-//! Decodes the content of a signing request into [`Facts`] for the policy, and the exact digest to sign, both from the same parsed value.
+//! Decodes the content of a signing request into [`Facts`] for the policy, and the exact digest to sign, both from the
+//! same parsed value.
 //!
 //! Does: decodes unsigned EVM transactions (legacy with EIP-155, EIP-2930, EIP-1559) and the calls of token contracts
 //! in them, typed data (EIP-712), files of bank payments (ISO 20022 pain.001) and messages. Says what they move and

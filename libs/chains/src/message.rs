@@ -1,4 +1,5 @@
-//! Decodes plain messages. An ECDSA key signs the EIP-191 hash, an Ed25519 key signs the bytes unchanged, and a Taproot key signs a BIP-340 tagged hash.
+//! Decodes plain messages. An ECDSA key signs the EIP-191 hash, an Ed25519 key signs the bytes unchanged, and a Taproot
+//! key signs a BIP-340 tagged hash.
 
 mod readable;
 

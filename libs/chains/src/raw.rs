@@ -1,4 +1,5 @@
-//! Decodes requests to sign one or more raw digests: hashes whose preimage the nodes do not see. The `to_sign` callback validates one digest and converts it to the signing input for the key's scheme.
+//! Decodes requests to sign one or more raw digests: hashes whose preimage the nodes do not see. The `to_sign` callback
+//! validates one digest and converts it to the signing input for the key's scheme.
 
 use crate::{ChainError, Decoded, Job, Jobs, ToSign};
 use tally_domain::Edition;

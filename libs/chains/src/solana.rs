@@ -1,6 +1,9 @@
-//! Solana: transactions, and off-chain messages. Solana signs transactions without a domain-separation prefix. Any signed bytes that parse as a transaction can therefore move the key's funds, even if they were submitted as a plain message.
+//! Solana: transactions, and off-chain messages. Solana signs transactions without a domain-separation prefix. Any
+//! signed bytes that parse as a transaction can therefore move the key's funds, even if they were submitted as a plain
+//! message.
 //!
-//! `message` parses the wire format, `call` decodes one instruction, and `spend` derives the policy facts from all instructions.
+//! `message` parses the wire format, `call` decodes one instruction, and `spend` derives the policy facts from all
+//! instructions.
 
 mod address;
 mod call;

@@ -151,7 +151,7 @@ const ALTERNATIVE_NAMES: [(&str, &str); 6] = [
 fn unknown(name: &str, all: &[String]) -> BadTypedData {
     let names: Vec<_> = all.iter().map(String::as_str).collect();
     let has = |part: &str| names.contains(&part) || part == "message" && names.contains(&"value");
-    let other = OtherDocument::of(&names).filter(|kind| *kind != OtherDocument::TypedData);
+    let other = OtherDocument::from_member_names(&names).filter(|kind| *kind != OtherDocument::TypedData);
     let intended = ALTERNATIVE_NAMES.iter().find(|(known, part)| *known == name && !has(part));
     match (other, intended) {
         (Some(other), _) => BadTypedData::Other(other),

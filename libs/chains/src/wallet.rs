@@ -1,4 +1,5 @@
-//! Decodes Bitcoin and Solana content, which requires knowing which addresses belong to the signing key. Ownership of coins and accounts is derived from the root public key and chain code alone, so every node reaches the same result.
+//! Decodes Bitcoin and Solana content, which requires knowing which addresses belong to the signing key. Ownership of
+//! coins and accounts is derived from the root public key and chain code alone, so every node reaches the same result.
 
 use crate::chain::chain_for;
 use crate::excerpt::excerpt;
@@ -65,7 +66,7 @@ impl Wallet {
     }
 
     /// Whether an ordinary wallet of this account looks at the path: receiving addresses are `0/i`, change is `1/i`.
-    pub(crate) fn is_watched(&self, path: &DerivationPath) -> bool {
+    pub(crate) fn is_scanned_by_wallets(&self, path: &DerivationPath) -> bool {
         matches!(path.steps().strip_prefix(self.account.steps()), Some([0 | 1, 0..=INDEX_MAX]))
     }
 
@@ -149,7 +150,8 @@ fn bare(public_key: &[u8]) -> Vec<u8> {
 /// Content with its signatures in it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Assembled {
-    /// The signed content. For Bitcoin, it is the PSBT in its original version, or a BIP-322 witness. For Solana, it is the transaction with zeros for missing signatures, or a signature followed by its off-chain message.
+    /// The signed content. For Bitcoin, it is the PSBT in its original version, or a BIP-322 witness. For Solana, it is
+    /// the transaction with zeros for missing signatures, or a signature followed by its off-chain message.
     pub payload: Vec<u8>,
     /// The transaction ready to send; empty while a signature is missing, and for messages.
     pub transaction: Vec<u8>,

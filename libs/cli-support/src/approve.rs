@@ -149,7 +149,7 @@ fn confirm(agreed: &AgreedView, verdict: Verdict) -> anyhow::Result<()> {
 
 /// The result of submitting the decision to each endpoint.
 struct Submission {
-    last: PendingInfo,
+    latest_status: PendingInfo,
     accepted_by: Vec<String>,
     failures: Vec<(String, ClientError)>,
 }
@@ -173,8 +173,11 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Submissi
         }
     }
     match last {
-        Some(last) => Ok(Submission { last, accepted_by, failures }),
-        None => Err(failures.into_iter().next().map_or_else(|| anyhow::anyhow!("the profile has no endpoint"), |(_, e)| e.into())),
+        Some(last) => Ok(Submission { latest_status: last, accepted_by, failures }),
+        None => Err(failures
+            .into_iter()
+            .next()
+            .map_or_else(|| anyhow::anyhow!("the profile has no endpoint"), |(_, e)| e.into())),
     }
 }
 
@@ -189,14 +192,14 @@ fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submis
     lines.extend(
         submission.failures.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))),
     );
-    lines.push(field("state", &submission.last.state));
-    lines.extend(show::missing_lines(&submission.last));
+    lines.push(field("state", &submission.latest_status.state));
+    lines.extend(show::missing_lines(&submission.latest_status));
     let failures: Vec<_> =
         submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();
     let document = json!({
         "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by,
         "not_taken_by": failures,
-        "request": PendingInfo { summary: agreed.request.summary.clone(), ..submission.last.clone() },
+        "request": PendingInfo { summary: agreed.request.summary.clone(), ..submission.latest_status.clone() },
     });
     CommandOutput::success(lines.join("\n"), document)
 }

@@ -155,13 +155,13 @@ pub fn verify(
     if logs.is_empty() && damaged.is_empty() {
         return Err(UsageError(format!("{} holds no exported log", dir.display())).into());
     }
-    let (bundles, opened) = chain::verify_chain(first, &logs);
-    let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&opened).map(BundleApprovers).collect();
+    let (bundles, later_bundles) = chain::verify_chain(first, &logs);
+    let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&later_bundles).map(BundleApprovers).collect();
     let approvers: Vec<&dyn BundleRules> = approvers.iter().map(|p| p as &dyn BundleRules).collect();
-    let basis = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles).with_rules(&approvers);
+    let trusted_inputs = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles).with_rules(&approvers);
     let outcome = match coverage {
-        Coverage::All => verify_together(basis, &logs),
-        Coverage::Partial => verify_partial(basis, &logs),
+        Coverage::All => verify_together(trusted_inputs, &logs),
+        Coverage::Partial => verify_partial(trusted_inputs, &logs),
     };
     let findings = match outcome {
         Ok(reports) if damaged.is_empty() => return Ok(Ok(reports)),
@@ -192,12 +192,12 @@ pub fn counts(report: &Report) -> String {
 }
 
 /// Whether the request was only held for approval. The log records this and a denial as the same kind of decision.
-fn is_pending_approval(refusal_line: &RefusalLine) -> bool {
-    refusal_line.reason == Reason::ApprovalsRequired.as_str()
+fn is_pending_approval(refusal: &RefusalLine) -> bool {
+    refusal.reason == Reason::ApprovalsRequired.as_str()
 }
 
 fn pending_count(report: &Report) -> usize {
-    report.refusals.iter().filter(|refusal_line| is_pending_approval(refusal_line)).count()
+    report.refusals.iter().filter(|refusal| is_pending_approval(refusal)).count()
 }
 
 /// A refusal in one line.

@@ -48,9 +48,11 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
         Some(signed.public_key.clone())
     } else {
         // Ed25519 and Taproot both have 32-byte keys, but no signature is valid in both schemes.
-        let plain =
+        let verify_ed25519 =
             |to_sign: &ToSign, entry: &ListedSignature| ed25519(&entry.public_key, to_sign.message(), &entry.signature);
-        if !decode_threshold(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
+        if !decode_threshold(Scheme::Ed25519)
+            .is_ok_and(|decoded| verify_each(intent, decoded, signed, verify_ed25519).is_ok())
+        {
             let schnorr =
                 |to_sign: &ToSign, entry: &ListedSignature| bip340(&entry.public_key, to_sign, &entry.signature);
             verify_each(intent, decode_threshold(Scheme::Taproot)?, signed, schnorr)
@@ -95,10 +97,10 @@ fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> any
         }
     }
     let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &all_signatures)?;
-    let is_the_same = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
-    let has_its_id = transaction_id == signed.transaction_id.clone().unwrap_or_default();
+    let payload_matches = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
+    let id_matches = transaction_id == signed.transaction_id.clone().unwrap_or_default();
     ensure!(
-        is_the_same && has_its_id,
+        payload_matches && id_matches,
         "the node's answer does not match the content that was asked for, combined with the returned signatures"
     );
     Ok(())

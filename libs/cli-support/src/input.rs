@@ -68,15 +68,15 @@ fn check_size(bytes: Vec<u8>, name: &str, max_bytes: u64) -> anyhow::Result<Vec<
 
 /// Returns the length of the JSON object at the start of `text`, or `None` if it is not closed.
 pub fn object_length(text: &str) -> Option<usize> {
-    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
+    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             _ if escaped => escaped = false,
-            b'\\' if in_text => escaped = true,
-            b'"' => in_text = !in_text,
-            b'{' if !in_text => depth += 1,
-            b'}' if !in_text && depth <= 1 => return Some(at + 1),
-            b'}' if !in_text => depth -= 1,
+            b'\\' if in_string => escaped = true,
+            b'"' => in_string = !in_string,
+            b'{' if !in_string => depth += 1,
+            b'}' if !in_string && depth <= 1 => return Some(at + 1),
+            b'}' if !in_string => depth -= 1,
             _ => {}
         }
     }

@@ -84,8 +84,8 @@ impl CommandOutput {
         let mut output = match client.and_then(|client| client.refused()) {
             Some(refused) => Self { is_error: true, ..refusal(refused) },
             None => {
-                let usual = if error.is::<UsageError>() { Exit::Usage } else { Exit::Other };
-                let exit = client.map_or(usual, ClientError::exit);
+                let default_exit = if error.is::<UsageError>() { Exit::Usage } else { Exit::Other };
+                let exit = client.map_or(default_exit, ClientError::exit);
                 let message = error_chain(error);
                 Self { text: format!("error: {message}"), json: error_document(exit, &message), exit, is_error: true }
             }

@@ -21,8 +21,8 @@ pub async fn wait_for_rotations(client: &Client, name: &KeyName, shred: bool) ->
     loop {
         let domain = client.domain(name).await?;
         let rotating = domain.rotations.iter().any(|rotation| rotation.state != "finished");
-        let left = shred && (domain.doomed_keys > 0 || domain.keys.iter().any(|key| key.state == "previous"));
-        if !rotating && !left {
+        let has_old_keys = shred && (domain.doomed_keys > 0 || domain.keys.iter().any(|key| key.state == "previous"));
+        if !rotating && !has_old_keys {
             drop(progress);
             return Ok(domain);
         }

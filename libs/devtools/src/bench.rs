@@ -100,12 +100,12 @@ impl Sign {
     async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let key = client.key(&self.key).await?;
         let signs_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
-        let (fits, hint) = match key.purpose {
+        let (options_match_purpose, hint) = match key.purpose {
             Purpose::Transaction => (signs_transactions, "pass --evm, --transfers or --inputs"),
             Purpose::Raw => (self.digests.is_some(), "give --digests"),
             _ => (!signs_transactions && self.digests.is_none(), "omit --evm, --transfers, --inputs and --digests"),
         };
-        if !fits {
+        if !options_match_purpose {
             return Err(UsageError(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
         }
         let load = Load { calls: self.count, ..Load::new(self.seconds, self.concurrency) };
@@ -184,9 +184,9 @@ where
     let progress = Progress::start("measuring", Some(load.time));
     let time = load.time.mul_f64(BASELINE_FRACTION);
     let baseline = run(client, Load { time, ..load }, async |c, _| c.healthy().await.map(|_| ())).await;
-    let outcome = run(client, Load { time: load.time - time, ..load }, call).await;
+    let measurement = run(client, Load { time: load.time - time, ..load }, call).await;
     drop(progress);
-    (baseline, outcome)
+    (baseline, measurement)
 }
 
 fn ratio_to_baseline(baseline: &Measurement, measured: &Measurement) -> f64 {

@@ -17,63 +17,64 @@ use tally_policy::SignedBundle;
 pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDraft> {
     // Each node-local event is a distinct occurrence.
     let local_instance = || format!("{}/{index}/{}", entry.node, entry.time.0);
-    let of_key = |kind, key| of_key(log, kind, key);
-    let of_node = |kind, node: &NodeName| EventDraft::new(kind, Audience::Everyone, node).instance(local_instance());
+    let key_draft = |kind, key| key_draft(log, kind, key);
+    let node_draft = |kind, node: &NodeName| EventDraft::new(kind, Audience::Everyone, node).instance(local_instance());
     let by = |draft: EventDraft, by: Option<&CausingRequest>| {
         by.into_iter().fold(draft, |draft, by| with_request(draft, &by.tenant, by.request_id))
     };
     Some(match &entry.body {
         EventBody::Bundle(BundleEvent::MachineLeft { node, .. }) => {
-            of_node(Kind::NodeLeft, node).with(json!({ "peer": node }))
+            node_draft(Kind::NodeLeft, node).with(json!({ "peer": node }))
         }
         EventBody::Bundle(event) => bundle(event)?,
         EventBody::KekCreated(created) => {
-            let draft = by(of_key(Kind::KekChanged, &created.kek), Some(&created.cause)).instance(local_instance());
+            let draft = by(key_draft(Kind::KekChanged, &created.kek), Some(&created.cause)).instance(local_instance());
             draft.with(json!({ "version": created.number.0, "change": "made" }))
         }
         EventBody::KekChanged(changed) => {
-            let draft = by(of_key(Kind::KekChanged, &changed.kek), changed.cause.as_ref()).instance(local_instance());
+            let draft =
+                by(key_draft(Kind::KekChanged, &changed.kek), changed.cause.as_ref()).instance(local_instance());
             draft.with(json!({ "version": changed.number.0, "change": changed.event.as_str() }))
         }
         EventBody::Wrapped(done) => {
-            let draft = by(of_key(Kind::KekUsed, &done.kek), Some(&done.cause)).instance(local_instance());
+            let draft = by(key_draft(Kind::KekUsed, &done.kek), Some(&done.cause)).instance(local_instance());
             draft.with(json!({ "version": done.number.0, "action": done.kind.action().as_str() }))
         }
         EventBody::DomainChanged(changed) => {
             let draft =
-                by(of_key(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
+                by(key_draft(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
             draft.with(json!({ "change": changed.description }))
         }
         EventBody::TokensUsed(used) => {
-            let draft = by(of_key(Kind::DomainUsed, &used.domain), Some(&used.cause)).instance(local_instance());
+            let draft = by(key_draft(Kind::DomainUsed, &used.domain), Some(&used.cause)).instance(local_instance());
             draft.with(json!({ "action": used.action.as_str(), "rows": used.rows, "refused": used.refused }))
         }
-        EventBody::KeyErased { key } => of_key(Kind::KeyErased, key).instance(&entry.node),
-        EventBody::BackedUp { key, epoch, file, .. } => of_key(Kind::BackupWritten, key)
+        EventBody::KeyErased { key } => key_draft(Kind::KeyErased, key).instance(&entry.node),
+        EventBody::BackedUp { key, epoch, file, .. } => key_draft(Kind::BackupWritten, key)
             .instance(local_instance())
             .with(json!({ "epoch": epoch.0, "file": file.to_string() })),
-        EventBody::HsmKeyRestored(restored) => of_key(Kind::BackupRestored, &restored.key)
+        EventBody::HsmKeyRestored(restored) => key_draft(Kind::BackupRestored, &restored.key)
             .instance(local_instance())
             .with(json!({ "file": restored.file.to_string() })),
-        EventBody::Boot { bundle, version, .. } => of_node(Kind::NodeStarted, &entry.node)
+        EventBody::Boot { bundle, version, .. } => node_draft(Kind::NodeStarted, &entry.node)
             .with(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
-        EventBody::StateSynced { sync_sources: tellers } => {
-            of_node(Kind::NodeJoined, &entry.node).with(json!({ "tellers": tellers }))
+        EventBody::StateSynced { sync_sources } => {
+            node_draft(Kind::NodeJoined, &entry.node).with(json!({ "tellers": sync_sources }))
         }
-        EventBody::RestoreAccepted { message: statement } => {
-            of_node(Kind::NodeAccepted, &entry.node).with(json!({ "by": statement.claimed()?.0 }))
+        EventBody::RestoreAccepted { message } => {
+            node_draft(Kind::NodeAccepted, &entry.node).with(json!({ "by": message.claimed()?.0 }))
         }
         EventBody::Banned { key, peer, .. } => {
-            of_key(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+            key_draft(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer }))
         }
         EventBody::BanLifted { key, peer } => {
-            of_key(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer }))
+            key_draft(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer }))
         }
         other => key(other)?,
     })
 }
 
-pub(crate) fn of_key(log: &impl Log, kind: Kind, key: &KeyName) -> EventDraft {
+pub(crate) fn key_draft(log: &impl Log, kind: Kind, key: &KeyName) -> EventDraft {
     let tenant = log.owner(key);
     let data = json!({ "tenant": tenant, "key": key });
     EventDraft::new(kind, tenant.map_or(Audience::Unknown, Audience::Tenant), key).with(data)
@@ -86,16 +87,16 @@ fn with_request(draft: EventDraft, tenant: &Tenant, request: RequestId) -> Event
 
 /// Builds the event for a key change that a quorum certificate records.
 fn key(body: &EventBody) -> Option<EventDraft> {
-    let of = |kind, key: &KeyName, tenant: Tenant, request| {
+    let new_draft = |kind, key: &KeyName, tenant: Tenant, request| {
         with_request(EventDraft::new(kind, Audience::Unknown, key), &tenant, request).with(json!({ "key": key }))
     };
     match body {
-        EventBody::KeyActive { certificate } => certificate.claimed().map(|key| {
+        EventBody::KeyActive { certificate } => certificate.unverified_record().map(|key| {
             let shape = json!({
                 "backing": "threshold", "scheme": key.scheme.as_str(), "purpose": key.purpose.as_str(),
                 "threshold": key.threshold.t(), "holders": key.participants,
             });
-            of(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape)
+            new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape)
         }),
         EventBody::HsmKeyActive { certificate } => {
             let key = HsmKeyRecord::from_bytes(certificate.signed_records.first()?.claimed()?.1).ok()?;
@@ -103,54 +104,56 @@ fn key(body: &EventBody) -> Option<EventDraft> {
                 "backing": "hsm", "scheme": key.algorithm(), "purpose": key.purpose.as_str(), "threshold": 1,
                 "holders": [key.home],
             });
-            Some(of(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape))
+            Some(new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape))
         }
         EventBody::EpochActive { certificate } => {
-            let vote = certificate.claimed()?;
+            let vote = certificate.unverified_vote()?;
             let key = &vote.record;
             let shares = json!({ "epoch": key.epoch.0, "threshold": key.threshold.t(), "holders": key.participants });
             Some(
-                of(Kind::KeyReshared, &key.name, key.tenant.clone(), vote.request_id)
+                new_draft(Kind::KeyReshared, &key.name, key.tenant.clone(), vote.request_id)
                     .instance(key.epoch.0)
                     .with(shares),
             )
         }
         EventBody::RetirementCertified { certificate } => {
-            let vote = certificate.claimed().ok()?;
+            let vote = certificate.unverified_vote().ok()?;
             let kind = match vote.stage {
                 KeyRetirement::Retire => Kind::KeyRetired,
                 KeyRetirement::Destroy => Kind::KeyDestroyed,
             };
-            Some(of(kind, &vote.key, vote.tenant, vote.request_id))
+            Some(new_draft(kind, &vote.key, vote.tenant, vote.request_id))
         }
         _ => None,
     }
 }
 
 fn bundle(event: &BundleEvent) -> Option<EventDraft> {
-    let of = |kind, name: BundleName| {
+    let new_draft = |kind, name: BundleName| {
         let data = json!({ "version": name.version, "bundle": name.digest.to_string() });
         EventDraft::new(kind, Audience::Everyone, "policy").instance(name.digest).with(data)
     };
     let signed = |kind, envelope: &[u8]| {
         let bundle = SignedBundle::from_bytes(envelope).ok()?;
-        let draft = of(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
+        let draft = new_draft(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
         Some(draft.with(json!({ "valid_until": bundle.header().validity.map(|valid| valid.not_after.to_string()) })))
     };
     match event {
         BundleEvent::Pinned { envelope } => signed(Kind::BundleActivated, envelope),
-        BundleEvent::Seen { envelope, restrictive: tightens } => {
-            Some(signed(Kind::BundleProposed, envelope)?.with(json!({ "tightens": tightens })))
+        BundleEvent::Seen { envelope, restrictive } => {
+            Some(signed(Kind::BundleProposed, envelope)?.with(json!({ "tightens": restrictive })))
         }
         BundleEvent::Forked { envelope } => signed(Kind::BundleForked, envelope),
-        BundleEvent::Activated { certificate, .. } => Some(of(
+        BundleEvent::Activated { certificate, .. } => Some(new_draft(
             Kind::BundleActivated,
             BundleVote::from_bytes(certificate.votes.first()?.claimed()?.1).ok()?.bundle,
         )),
-        BundleEvent::Vetoed { message: statement } => {
-            let (by, body) = statement.claimed()?;
+        BundleEvent::Vetoed { message } => {
+            let (by, body) = message.claimed()?;
             let name = BundleVeto::from_bytes(body).ok()?.bundle;
-            Some(of(Kind::BundleVetoed, name).instance(format!("{}/{by}", name.digest)).with(json!({ "by": by })))
+            Some(
+                new_draft(Kind::BundleVetoed, name).instance(format!("{}/{by}", name.digest)).with(json!({ "by": by })),
+            )
         }
         BundleEvent::Voted { .. } | BundleEvent::MachineLeft { .. } => None,
     }

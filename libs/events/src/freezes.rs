@@ -4,7 +4,7 @@
 //! An event draft is an event that has no ID or log position yet. Its subject is the CloudEvents `subject`, and its
 //! instance distinguishes it from other events of the same type and subject.
 
-use crate::cluster::of_key;
+use crate::cluster::key_draft;
 use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use crate::reader::Log;
@@ -14,26 +14,28 @@ use tally_domain::freeze::Unfreeze;
 use tally_domain::{Freeze, FreezeName, Reason, Refusal, Scope};
 
 pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>, Refusal> {
-    let of = |kind, scope: &Scope| {
+    let new_draft = |kind, scope: &Scope| {
         let draft =
-            scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| of_key(log, kind, key));
+            scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| key_draft(log, kind, key));
         draft.with(json!({ "scope": scope.as_str() }))
     };
     Ok(Some(match &entry.body {
-        EventBody::Frozen { message: statement } => {
-            let (by, body) = statement.claimed().ok_or(Reason::Tampered)?;
+        EventBody::Frozen { message } => {
+            let (by, body) = message.claimed().ok_or(Reason::Tampered)?;
             let freeze = Freeze::from_bytes(body).map_err(|_| Reason::Tampered)?;
             let name = FreezeName { by, id: freeze.id };
-            of(Kind::Frozen, &freeze.scope).instance(&name).with(json!({ "freeze": name.to_string(), "by": name.by }))
+            new_draft(Kind::Frozen, &freeze.scope)
+                .instance(&name)
+                .with(json!({ "freeze": name.to_string(), "by": name.by }))
         }
         EventBody::Unfrozen { certificate } => {
-            let body = certificate.votes.first().and_then(|statement| statement.claimed());
+            let body = certificate.votes.first().and_then(|message| message.claimed());
             let lifted = body.and_then(|(_, body)| Unfreeze::from_bytes(body).ok()).ok_or(Reason::Tampered)?;
             // Nodes vote for an unfreeze only if all its freezes have the same scope.
             let scope = lifted.lifts.iter().find_map(|name| log.freeze_scope(name).transpose()).transpose()?;
             let unknown = || EventDraft::new(Kind::Unfrozen, Audience::Unknown, "freezes");
             let names: Vec<_> = lifted.lifts.iter().map(ToString::to_string).collect();
-            let draft = scope.map_or_else(unknown, |scope| of(Kind::Unfrozen, &scope));
+            let draft = scope.map_or_else(unknown, |scope| new_draft(Kind::Unfrozen, &scope));
             draft.instance(lifted.intent).with(json!({ "freezes": names }))
         }
         _ => return Ok(None),

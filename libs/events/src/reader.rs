@@ -95,7 +95,7 @@ impl<L: Log> Reader<L> {
     fn drafts(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
         match freezes::draft(&self.log, entry)?.or_else(|| cluster::draft(&self.log, index, entry)) {
             Some(draft) => Ok(Vec::from_iter(self.filter.wants(draft.kind).then_some(draft))),
-            None => self.of_request(index, entry),
+            None => self.request_drafts(index, entry),
         }
     }
 }

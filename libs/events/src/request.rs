@@ -28,17 +28,23 @@ const VERDICT_SLOT: u32 = 1;
 const FIRST_LIMIT_SLOT: u32 = 2;
 
 impl<L: Log> Reader<L> {
-    pub(crate) fn of_request(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
+    pub(crate) fn request_drafts(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
         let at = EntryPosition { index, time: entry.time };
         let draft = match &entry.body {
             EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, limits, .. } => {
-                return self.decided(at, &Request::new(tenant, *request_id, *intent_digest), verdict, *bundle, limits);
+                return self.decision_drafts(
+                    at,
+                    &Request::new(tenant, *request_id, *intent_digest),
+                    verdict,
+                    *bundle,
+                    limits,
+                );
             }
             EventBody::ApprovalPending(waiting) if self.filter.wants(Kind::PendingApproval) => {
-                Some(self.waiting(at, waiting)?)
+                Some(self.pending_approval_draft(at, waiting)?)
             }
             EventBody::ApproverDecided { approval } => {
-                let signed = Approval::read_checked(approval).map_err(|_| Reason::Tampered)?;
+                let signed = Approval::read_unverified(approval).map_err(|_| Reason::Tampered)?;
                 let kind = if signed.verdict == approval::Verdict::Approve { Kind::Approved } else { Kind::Rejected };
                 let draft =
                     self.draft_for(kind, at, &Request::new(&signed.tenant, signed.request_id, signed.intent_digest))?;
@@ -46,7 +52,7 @@ impl<L: Log> Reader<L> {
                 draft.map(|draft| draft.instance(format!("{}/{}", signed.approver, signed.bundle)).with(data))
             }
             EventBody::Cancelled { cancellation } => {
-                let signed = Cancellation::read_checked(cancellation).map_err(|_| Reason::Tampered)?;
+                let signed = Cancellation::read_unverified(cancellation).map_err(|_| Reason::Tampered)?;
                 self.draft_for(
                     Kind::Cancelled,
                     at,
@@ -54,7 +60,7 @@ impl<L: Log> Reader<L> {
                 )?
             }
             EventBody::OutcomeReported { outcome } => {
-                let signed = Outcome::read_checked(outcome).ok_or(Reason::Tampered)?;
+                let signed = Outcome::read_unverified(outcome).ok_or(Reason::Tampered)?;
                 let draft = self.draft_for(
                     Kind::Reported,
                     at,
@@ -74,7 +80,7 @@ impl<L: Log> Reader<L> {
                 draft.map(|draft| draft.with(json!({ "signatures": signatures.len(), "transaction_id": id })))
             }
             EventBody::SessionFailed { request_id: Some(id), reason: what, culprit, missing } => {
-                self.ended(at, *id, what, culprit.as_ref(), missing)?
+                self.expiry_or_failure_draft(at, *id, what, culprit.as_ref(), missing)?
             }
             _ => None,
         };
@@ -124,7 +130,7 @@ impl<L: Log> Reader<L> {
         Ok(Some(self.cache.context(&mut self.log, at, request)?.draft(kind)))
     }
 
-    fn decided(
+    fn decision_drafts(
         &mut self,
         at: EntryPosition,
         request: &Request,
@@ -164,12 +170,12 @@ impl<L: Log> Reader<L> {
         Ok(all)
     }
 
-    fn waiting(&mut self, at: EntryPosition, waiting: &ApprovalPending) -> Result<EventDraft, Refusal> {
+    fn pending_approval_draft(&mut self, at: EntryPosition, waiting: &ApprovalPending) -> Result<EventDraft, Refusal> {
         let request = Request::new(&waiting.tenant, waiting.request_id, waiting.intent_digest);
         let context = self.cache.context(&mut self.log, at, &request)?;
         let intent = context.intent(&self.log)?;
         let attestations = intent.iter().flat_map(|intent| &intent.statements).filter_map(Attestation::claimed);
-        let sooner = attestations
+        let attestation_expiry = attestations
             .map(|attestation| attestation.expires_at)
             .filter(|end| (at.time..waiting.expires_at).contains(end))
             .min();
@@ -184,7 +190,7 @@ impl<L: Log> Reader<L> {
         let needs: Vec<Vec<_>> = needs.iter().map(|need| need.paths.iter().map(path_json).collect()).collect();
         let data = json!({
             "needs": needs, "until": waiting.expires_at.to_string(), "asked_at": waiting.owner,
-            "statement_until": sooner.map(|end| end.to_string()),
+            "statement_until": attestation_expiry.map(|end| end.to_string()),
             "bundle": waiting.bundle.to_string(),
         });
         Ok(context.draft(Kind::PendingApproval).instance(waiting.bundle).with(data))
@@ -192,7 +198,7 @@ impl<L: Log> Reader<L> {
 
     /// Builds the event for an expired approval period or a failed session. The log entry names no tenant, and two
     /// tenants may use the same request ID.
-    fn ended(
+    fn expiry_or_failure_draft(
         &mut self,
         at: EntryPosition,
         id: RequestId,

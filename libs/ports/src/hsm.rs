@@ -29,7 +29,7 @@ pub struct SealingKeyId(pub [u8; 16]);
 impl SealingKeyId {
     /// Derives the ID for one key creation. It includes the request ID, so a later creation cannot collide with the
     /// leftovers of a failed one.
-    pub fn of(key: &KeyName, epoch: Epoch, request: &RequestId) -> Self {
+    pub fn derive(key: &KeyName, epoch: Epoch, request: &RequestId) -> Self {
         let d = TaggedHash::new("tally/v1/sealing-key")
             .field(key.as_str().as_bytes())
             .number(u64::from(epoch.0))
@@ -79,7 +79,7 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Copies a KEK from the primary to the standby HSM. The call is idempotent. Returns the standby's check value, for
     /// the caller to compare.
-    fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>>;
+    fn replicate_kek(&self, id: KekId, wrapped_for_standby: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>>;
 
     /// Generates a data key of `bytes` bytes in the HSM and encrypts it under a KEK.
     fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>>;

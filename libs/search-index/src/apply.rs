@@ -62,9 +62,10 @@ fn request(
         None => {}
     }
     let RequestDetails { note, summary, payouts } = details()?;
-    let amount = |one: &tally_policy::Payout| one.amount.clone().unwrap_or_else(|| one.units.to_string());
-    let sorted = || payouts.iter().filter_map(|one| sortable(&amount(one)));
-    let payees = payouts.iter().map(|one| format!("{} {}\n", one.to, one.payee.as_deref().unwrap_or_default()));
+    let amount = |payout: &tally_policy::Payout| payout.amount.clone().unwrap_or_else(|| payout.units.to_string());
+    let sorted = || payouts.iter().filter_map(|payout| sortable(&amount(payout)));
+    let payees =
+        payouts.iter().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
     let (time, payees) = (event.time.0.cast_signed(), payees.collect::<String>().to_lowercase());
     let mut insert = c.prepare_cached("INSERT INTO request VALUES (NULL, ?1, ?2, ?3, ?8, '', ?4, ?5, ?6, ?7)")?;
     let seq = insert.insert(params![
@@ -83,18 +84,18 @@ fn request(
     let (client, action, count) = (event.text("client"), event.text("action"), payouts.len().cast_signed());
     c.prepare_cached(sql)?.execute(params![seq, tenant, id, intent, client, action, note, summary, count])?;
     let mut insert = c.prepare_cached("INSERT INTO payment VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
-    for (position, one) in (0_i64..).zip(&payouts) {
-        let unknown = || format!("units of {}", one.contract.as_deref().unwrap_or("the native coin"));
-        let (asset, amount) = (one.asset.clone().unwrap_or_else(unknown), amount(one));
+    for (position, payout) in (0_i64..).zip(&payouts) {
+        let unknown = || format!("units of {}", payout.contract.as_deref().unwrap_or("the native coin"));
+        let (asset, amount) = (payout.asset.clone().unwrap_or_else(unknown), amount(payout));
         let [sortable, payee, likeness] =
-            [sortable(&amount), one.payee.clone(), lookalike_key(&one.to)].map(Option::unwrap_or_default);
-        insert.execute(params![seq, position, asset, amount, sortable, one.to, payee, likeness])?;
+            [sortable(&amount), payout.payee.clone(), lookalike_key(&payout.to)].map(Option::unwrap_or_default);
+        insert.execute(params![seq, position, asset, amount, sortable, payout.to, payee, likeness])?;
     }
     Ok(Some(seq))
 }
 
 fn advance(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), ActivityError> {
-    let Some(next) = Transition::of(event) else { return Ok(()) };
+    let Some(next) = Transition::from_event(event) else { return Ok(()) };
     let sql = "SELECT state, groups, reported FROM request JOIN detail USING (seq) WHERE seq = ?1";
     let (before, mut groups, reported): (State, String, String) =
         c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;

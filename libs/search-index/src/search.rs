@@ -155,7 +155,7 @@ impl Conditions {
         let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
         let access = match scope {
             Scope::All => return "1".into(),
-            Scope::Tenant(own) => return self.one_of(&tenant, Some([own])),
+            Scope::Tenant(client_tenant) => return self.one_of(&tenant, Some([client_tenant])),
             Scope::ConsoleUser(access) => access,
         };
         let mut alternatives = vec!["0".to_owned()];
@@ -172,7 +172,7 @@ impl Conditions {
         format!("({})", alternatives.join(" OR "))
     }
 
-    fn of(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
+    fn for_search(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
         let mut this = Self::default();
         let visibility = this.visibility(scope, "request");
         this.all.push(visibility);
@@ -295,7 +295,7 @@ impl Index {
         limit: u32,
         payments: u32,
     ) -> Result<Vec<Entry>, ActivityError> {
-        let mut conditions = Conditions::of(scope, filter)?;
+        let mut conditions = Conditions::for_search(scope, filter)?;
         if !after.is_empty() {
             let name =
                 after.split_once('/').and_then(|(tenant, id)| Tenant::parse(tenant).ok().zip(RequestId::from_hex(id)));
@@ -319,7 +319,7 @@ impl Index {
         id: RequestId,
         payments: u32,
     ) -> Result<Option<Entry>, ActivityError> {
-        let mut conditions = Conditions::of(scope, &Filter::default())?;
+        let mut conditions = Conditions::for_search(scope, &Filter::default())?;
         conditions.add("id = $", id.to_string());
         conditions.add("detail.tenant = $", tenant.to_string());
         Ok(self.entries(&conditions.all.join(" AND "), conditions.values, payments)?.pop())

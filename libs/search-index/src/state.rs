@@ -102,7 +102,7 @@ struct ApprovalPath {
 
 impl<'a> Transition<'a> {
     /// Returns `None` if the event does not change a request's state.
-    pub(crate) fn of(event: &'a IndexEvent) -> Option<Self> {
+    pub(crate) fn from_event(event: &'a IndexEvent) -> Option<Self> {
         let state = match event.kind {
             Kind::Permitted => State::Permitted,
             Kind::PendingApproval => State::PendingApproval,

@@ -30,7 +30,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A large statement's timeout grows by one second for each this many bytes.
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: a commit that waits for a standby keeps its locks, and every retry would otherwise leave another blocked connection on the server. The keepalives end the session of a machine that is gone.
+/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: a commit that waits for a standby keeps its locks, and every retry
+/// would otherwise leave another blocked connection on the server. The keepalives end the session of a machine that is
+/// gone.
 const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 
@@ -172,7 +174,7 @@ impl From<tokio_postgres::Error> for ReplicaError {
 impl Session {
     /// Makes the session observe changes to the server's `synchronous_commit`. Other sessions pin the value that they
     /// were checked with.
-    pub fn observing(self) -> Self {
+    pub fn without_pinned_commit_mode(self) -> Self {
         Self { pins_commit: false, ..self }
     }
 
@@ -264,7 +266,7 @@ impl Session {
 impl Link {
     fn server_settings(&self) -> Result<ServerSettings, QueryError> {
         self.runtime.wait(RESPONSE_TIMEOUT, async {
-            ServerSettings::of(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?)
+            ServerSettings::from_row(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?)
         })
     }
 }

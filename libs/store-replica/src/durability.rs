@@ -97,7 +97,7 @@ pub(crate) struct ServerSettings {
 }
 
 impl ServerSettings {
-    pub fn of(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
+    pub fn from_row(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             fsync: row.try_get(0)?,
             full_page_writes: row.try_get(1)?,

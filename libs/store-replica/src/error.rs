@@ -69,7 +69,10 @@ pub enum ReplicaError {
     LeaseHeld { holder: String },
     #[error("the database has lost journal entries that {replica} still has; start that replica to restore them")]
     ReplicaAhead { replica: String },
-    #[error("the database is damaged: {what} is missing or was modified; keep every replica's data directory, and see docs/operate/replicas.md")]
+    #[error(
+        "the database is damaged: {what} is missing or was modified; keep every replica's data directory, and \
+         see docs/operate/replicas.md"
+    )]
     Damaged { what: String },
     #[error("table {table} is not the same after the move; the store stays where it was")]
     TableMismatch { table: String },

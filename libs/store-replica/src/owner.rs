@@ -163,7 +163,7 @@ impl Drop for Ownership {
 
 /// Reports, reads the status, and starts snapshots, until the ownership ends.
 fn run_keeper(state: &LeaseState, replica: &Replica) {
-    let (mut session, mut failing) = (replica.settings.database.session().observing(), false);
+    let (mut session, mut failing) = (replica.settings.database.session().without_pinned_commit_mode(), false);
     std::thread::scope(|scope| {
         let mut snapshots = None;
         while state.check().is_ok() {

@@ -50,7 +50,7 @@ fn apply_edit(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), Store
             run(c, sql, params![tenant.as_str(), request.0, reason, at.0.cast_signed()]).map(|_| ())
         }
         Edit::ClearPending((tenant, request)) => approvals::delete_pending(c, tenant, request),
-        Edit::PutInherited(bound) => state_sync::bind(c, &bound),
+        Edit::PutInherited(inherited) => state_sync::put_inherited_request(c, &inherited),
         Edit::CountInterrupted(row) => checks::put_interrupted(c, &row),
         Edit::ResetInterrupted(key) => checks::reset_interrupted(c, key),
         Edit::PutKey(name, row) => epoch::put_key(c, name, &row),
@@ -62,7 +62,7 @@ fn apply_edit(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), Store
 fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
     match write {
         Write::ReserveId(reserve) => reserve_id(c, reserve),
-        Write::FreeId { tenant, request } => release_id(c, tenant, request),
+        Write::FreeId { tenant, request } => free_request_id(c, tenant, request),
         // The rules turn these into other edits.
         Write::Refuse { .. } | Write::CheckInterrupted { .. } | Write::PutKey { .. } | Write::Epoch(..) => Ok(()),
         Write::Vote { attempt, message: statement, body } => vote(c, attempt, statement, body),
@@ -81,7 +81,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
             let sql = "INSERT INTO content (id, first_leaf) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
             run(c, sql, params![id.0.0, log_size(c)?.cast_signed()]).map(|_| ())
         }
-        Write::Release { attempt, partial, certificate } => release(c, attempt, partial, certificate),
+        Write::Release { attempt, partial, certificate } => store_partial_signature(c, attempt, partial, certificate),
         Write::Abandon { attempt, message: statement } => abandon(c, attempt, statement),
         Write::Complete { tenant, request, result, at } => complete(c, tenant, request, result, *at),
         Write::PutPendingKey { name, request, record, sealed_share, at } => {
@@ -131,7 +131,7 @@ fn replace_intent(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
     run(c, sql, params![tenant, w.request.0, w.intent_digest.0, key, w.action.number(), at]).map(|_| ())
 }
 
-fn release_id(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
+fn free_request_id(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
     let sql = "DELETE FROM request WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
@@ -152,7 +152,12 @@ fn vote(c: &Connection, a: &AttemptId, statement: &[u8], body: &[u8]) -> Result<
     run(c, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0, statement, body]).map(|_| ())
 }
 
-fn release(c: &Connection, a: &AttemptId, partial: &[u8], certificate: &[u8]) -> Result<(), StoreError> {
+fn store_partial_signature(
+    c: &Connection,
+    a: &AttemptId,
+    partial: &[u8],
+    certificate: &[u8],
+) -> Result<(), StoreError> {
     let sql = "UPDATE attempt INDEXED BY attempt_by_request SET partial = ?4, certificate = ?5
                WHERE tenant = ?1 AND request = ?2 AND attempt = ?3";
     run(c, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0, partial, certificate]).map(|_| ())

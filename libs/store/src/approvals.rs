@@ -9,10 +9,10 @@ use rusqlite::{Connection, Row, params};
 use tally_domain::approval::Verdict;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
-use tally_ports::store::rules::Objections;
+use tally_ports::store::rules::RequestBlockers;
 use tally_ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, PendingApprovalRow, StoreError};
 
-const WAITING_COLUMNS: &str =
+const PENDING_COLUMNS: &str =
     "SELECT tenant, request, intent, owner, bundle, summary, expires_at, updated_at FROM waiting";
 
 /// A pending request has ended if its row was updated more than a second after its expiry. No request stays pending
@@ -83,13 +83,18 @@ pub fn delete_pending(c: &Connection, tenant: &Tenant, request: &RequestId) -> R
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
 
-/// Reads a request's rejection and cancellation in one query, because both are checked before every vote and before a partial signature is sent.
-pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Objections, StoreError> {
+/// Reads a request's rejection and cancellation in one query, because both are checked before every vote and before a
+/// partial signature is sent.
+pub fn rejection_and_cancellation(
+    c: &Connection,
+    tenant: &Tenant,
+    request: &RequestId,
+) -> Result<RequestBlockers, StoreError> {
     let sql = "SELECT (SELECT MIN(person) FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2),
                       EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)";
     let found = first(c, sql, params![tenant.as_str(), request.0], |row| {
         let approver: Option<String> = column(row, 0)?;
-        Ok(Objections { rejected_by: approver.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
+        Ok(RequestBlockers { rejected_by: approver.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
     })?;
     found.ok_or_else(|| damaged("table approval: the query returned no row"))
 }
@@ -112,21 +117,25 @@ pub fn cancellation(
 }
 
 /// One request that is pending approval.
-pub fn waiting(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
-    let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND request = ?2 AND NOT ({ENDED})");
-    first(c, &sql, params![tenant.as_str(), request.0], waiting_row)
+pub fn pending_request(
+    c: &Connection,
+    tenant: &Tenant,
+    request: &RequestId,
+) -> Result<Option<PendingApprovalRow>, StoreError> {
+    let sql = format!("{PENDING_COLUMNS} WHERE tenant = ?1 AND request = ?2 AND NOT ({ENDED})");
+    first(c, &sql, params![tenant.as_str(), request.0], pending_row)
 }
 
 /// All requests that are pending approval, earliest expiry first.
-pub fn all_waiting(c: &Connection) -> Result<Vec<PendingApprovalRow>, StoreError> {
-    let sql = format!("{WAITING_COLUMNS} WHERE NOT ({ENDED}) ORDER BY expires_at, tenant, request");
-    all(c, &sql, [], waiting_row)
+pub fn pending_requests(c: &Connection) -> Result<Vec<PendingApprovalRow>, StoreError> {
+    let sql = format!("{PENDING_COLUMNS} WHERE NOT ({ENDED}) ORDER BY expires_at, tenant, request");
+    all(c, &sql, [], pending_row)
 }
 
 /// A tenant's requests that expired while pending approval, most recent first.
 pub fn ended(c: &Connection, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
-    let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND {ENDED} ORDER BY updated_at DESC, request");
-    all(c, &sql, params![tenant.as_str()], waiting_row)
+    let sql = format!("{PENDING_COLUMNS} WHERE tenant = ?1 AND {ENDED} ORDER BY updated_at DESC, request");
+    all(c, &sql, params![tenant.as_str()], pending_row)
 }
 
 /// The signed verdicts on a request, ordered by approver.
@@ -147,7 +156,7 @@ pub fn approvals(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result
     })
 }
 
-fn waiting_row(row: &Row<'_>) -> Result<PendingApprovalRow, StoreError> {
+fn pending_row(row: &Row<'_>) -> Result<PendingApprovalRow, StoreError> {
     Ok(PendingApprovalRow {
         tenant: name(row, 0)?,
         request: RequestId(column(row, 1)?),

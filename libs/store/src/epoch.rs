@@ -25,8 +25,8 @@ pub fn put(c: &Connection, row: &EpochRow) -> Result<(), StoreError> {
         EpochState::Voted { .. } => ("voted", None, None, None),
         EpochState::Active { certificate } => ("active", None, None, Some(certificate)),
         EpochState::Discarded => ("discarded", None, None, None),
-        EpochState::Replaced { erased: false, query_until: ask_until } => ("replaced", None, *ask_until, None),
-        EpochState::Replaced { erased: true, query_until: ask_until } => ("erased", None, *ask_until, None),
+        EpochState::Replaced { erased: false, query_until } => ("replaced", None, *query_until, None),
+        EpochState::Replaced { erased: true, query_until } => ("erased", None, *query_until, None),
     };
     let sql = "INSERT OR REPLACE INTO key_epoch (name, epoch, record, state, request, until, sealed_share, certificate)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";

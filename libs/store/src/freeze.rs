@@ -13,11 +13,11 @@ use tally_ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, Unfree
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     match write {
-        FreezeWrite::Put { name, scope, message: statement, at } => {
+        FreezeWrite::Put { name, scope, message, at } => {
             let sql = "INSERT INTO freeze (node, id, key, statement, updated_at, scope)
                        VALUES (?1, ?2, ?3, ?4, ?5, COALESCE(?3, ''))";
             let key = scope.key().map(KeyName::as_str);
-            run(c, sql, params![name.by.as_str(), name.id.0, key, statement, at.0.cast_signed()]).map(|_| ())
+            run(c, sql, params![name.by.as_str(), name.id.0, key, message, at.0.cast_signed()]).map(|_| ())
         }
         FreezeWrite::Lift { intent, lifts, certificate, at } => {
             let at = at.0.cast_signed();
@@ -38,7 +38,7 @@ pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
 
 /// Reads the key's active freezes, the cluster's active freezes and the key's retirement in one query, because every
 /// use of a key needs them all.
-pub fn stops(c: &Connection, key: &KeyName) -> Result<KeyBlockers, StoreError> {
+pub fn key_blockers(c: &Connection, key: &KeyName) -> Result<KeyBlockers, StoreError> {
     let sql = "SELECT node, id, key, 1 FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)
                UNION ALL SELECT NULL, NULL, name, 0 FROM key_end WHERE name = ?1";
     let rows = all(c, sql, [key.as_str()], |row| {
@@ -52,7 +52,7 @@ pub fn stops(c: &Connection, key: &KeyName) -> Result<KeyBlockers, StoreError> {
 pub fn freezes(c: &Connection) -> Result<Vec<FreezeRow>, StoreError> {
     all(c, "SELECT node, id, key, statement FROM freeze ORDER BY node, id", [], |row| {
         let state = match column(row, 3)? {
-            Some(statement) => FreezeState::InForce { scope: scope(row, 2)?, message: statement },
+            Some(message) => FreezeState::InForce { scope: scope(row, 2)?, message },
             None => FreezeState::Lifted,
         };
         Ok(FreezeRow { name: freeze_name(row)?, state })

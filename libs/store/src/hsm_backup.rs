@@ -39,9 +39,9 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
             let sql = "UPDATE key_copy SET proven = 1 WHERE object = ?1";
             objects.iter().try_for_each(|object| run(c, sql, params![object]).map(|_| ()))
         }
-        BackupWrite::Restore { name, file, newest_manifest_at: seen, image, transfers } => {
+        BackupWrite::Restore { name, file, newest_manifest_at, image, wrapped_for_standby: transfers } => {
             let sql = "INSERT INTO restored_key (name, file, seen) VALUES (?1, ?2, ?3)";
-            run(c, sql, params![name.as_str(), file.0, seen.0.cast_signed()])?;
+            run(c, sql, params![name.as_str(), file.0, newest_manifest_at.0.cast_signed()])?;
             image.copies.iter().try_for_each(|copy| put_copy(c, copy))?;
             import::key(c, image, transfers)
         }

@@ -24,7 +24,7 @@ pub fn versions(c: &Connection, kek: Option<&KeyName>) -> Result<Vec<KekVersionR
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &KekWrite) -> Result<(), StoreError> {
     match write {
-        KekWrite::Put { kek, version, transfer } => put(c, kek, version, transfer.as_deref()),
+        KekWrite::Put { kek, version, wrapped_for_standby: transfer } => put(c, kek, version, transfer.as_deref()),
         KekWrite::Change { kek, number, to, at, .. } => {
             let sql = "UPDATE kek_version SET state = ?3, destroy_at = ?4, updated_at = ?5
                        WHERE kek = ?1 AND number = ?2";
@@ -67,7 +67,7 @@ fn version_row(row: &Row<'_>) -> Result<KekVersionRow, StoreError> {
             state: state(row, 5)?,
             created_at: UnixMillis(number(row, 7)?),
         },
-        transfer: column(row, 4)?,
+        wrapped_for_standby: column(row, 4)?,
         wraps: number(row, 8)?,
     })
 }

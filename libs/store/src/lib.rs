@@ -225,11 +225,11 @@ impl Store for SqliteStore {
 
 impl Approvals for SqliteStore {
     fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
-        approvals::waiting(&self.reader(), tenant, request)
+        approvals::pending_request(&self.reader(), tenant, request)
     }
 
     fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError> {
-        approvals::all_waiting(&self.reader())
+        approvals::pending_requests(&self.reader())
     }
 
     fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {

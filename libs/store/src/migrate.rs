@@ -44,7 +44,9 @@ pub fn migrate(c: &mut Connection) -> Result<(), StoreError> {
     let application = number(c, "SELECT application_id FROM pragma_application_id")?;
     let expected = if tables == 0 && version(c)? == 0 { 0 } else { i64::from(APPLICATION_ID) };
     if application != expected {
-        return Err(StoreError::Unavailable { detail: "the file is another program's database; check `data_dir`".into() });
+        return Err(StoreError::Unavailable {
+            detail: "the file is another program's database; check `data_dir`".into(),
+        });
     }
     for (schema, script) in missing {
         let tx = c.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;

@@ -135,7 +135,8 @@ impl SqliteStore {
     /// Applies the next entries, all or none.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if an entry is out of sequence, or changes a different number of rows here than at the owner.
+    /// [`StoreError::Damaged`] if an entry is out of sequence, or changes a different number of rows here than at the
+    /// owner.
     pub fn apply_entries(&self, entries: &[Entry]) -> Result<(), StoreError> {
         self.checkpointer.stopped().cloned().map_or(Ok(()), Err)?;
         let mut handle = self.writer.handle();

@@ -47,13 +47,13 @@ fn reserve_in_bucket(
 ) -> Result<(), StoreError> {
     let bucket = reservation.bucket();
     let bucket_totals = bucket_totals(c, &bucket)?;
-    let own = of_claimant(c, &bucket, &by.exclusion_key)?;
+    let own = claimant_reservations(c, &bucket, &by.exclusion_key)?;
     let mut ranges = overlapping_ranges(c, by, reservation, bucket_totals.sizes)?;
     let range_beyond_max = range_beyond_max(c, by, reservation, issued_at, bucket_totals.sizes)?;
     // The sum matters only if another reservation lies beyond the bucket's maximum, which means that the limit was
     // lowered.
     let sum = match range_beyond_max {
-        Some(_) => totals::of_others(c, reservation, by, issued_at, bucket_totals.reserved)?,
+        Some(_) => totals::reserved_by_others(c, reservation, by, issued_at, bucket_totals.reserved)?,
         None => 0,
     };
     ranges.extend(range_beyond_max);
@@ -72,7 +72,7 @@ fn reserve_in_bucket(
 
 /// Stores a reservation that another node has voted for.
 pub fn put_synced(c: &Connection, bucket: &BucketId, synced: &VotedReservation) -> Result<(), StoreError> {
-    let (totals, own) = (bucket_totals(c, bucket)?, of_claimant(c, bucket, &synced.claimant.exclusion_key)?);
+    let (totals, own) = (bucket_totals(c, bucket)?, claimant_reservations(c, bucket, &synced.claimant.exclusion_key)?);
     let voted = rules::merge_synced_reservation(&own, synced);
     put(c, bucket, &voted.claimant, &voted)?;
     put_totals(c, bucket, totals.with(&own, &voted))
@@ -95,9 +95,9 @@ pub fn list(
                WHERE once >= ?1 AND (once, line, request, nth) > (?1, ?2, ?3, ?4)
                ORDER BY once, line, request, nth, from_unit LIMIT ?5 * ?6";
     // Reservations are numbered from 1, so all of them sort after the all-zero cursor.
-    let (once, bucket, request, nth) =
-        after.map(|(once, bucket, id, nth)| (once.0, bucket.0.0, id.0, nth)).unwrap_or_default();
-    let bounds = params![once, bucket, request, nth, limit, INTERVALS_MAX as u32];
+    let (exclusion_key, bucket, request, nth) =
+        after.map(|(exclusion_key, bucket, id, nth)| (exclusion_key.0, bucket.0.0, id.0, nth)).unwrap_or_default();
+    let bounds = params![exclusion_key, bucket, request, nth, limit, INTERVALS_MAX as u32];
     let ranges = all(c, sql, bounds, |row| Ok((BucketId(Digest(column(row, 7)?)), range(row)?)))?;
     let mut reservations: Vec<(BucketId, VotedReservation)> = Vec::new();
     for (bucket, RangeRow { by, nth, interval, first, last }) in ranges {
@@ -106,8 +106,16 @@ pub fn list(
             .filter(|(previous_bucket, voted)| (*previous_bucket, &voted.claimant, voted.nth) == (bucket, &by, nth))
         {
             Some((_, voted)) => voted.intervals.push(interval),
-            None => reservations
-                .push((bucket, VotedReservation { claimant: by, nth, intervals: vec![interval], first, last })),
+            None => reservations.push((
+                bucket,
+                VotedReservation {
+                    claimant: by,
+                    nth,
+                    intervals: vec![interval],
+                    first_issued_at: first,
+                    last_issued_at: last,
+                },
+            )),
         }
     }
     reservations.truncate(limit as usize);
@@ -129,8 +137,8 @@ fn put(c: &Connection, bucket: &BucketId, by: &Claimant, voted: &VotedReservatio
                 by.exclusion_key.0,
                 by.request.0,
                 voted.nth,
-                voted.first.0.cast_signed(),
-                voted.last.0.cast_signed(),
+                voted.first_issued_at.0.cast_signed(),
+                voted.last_issued_at.0.cast_signed(),
             ],
         )?;
     }
@@ -243,9 +251,13 @@ fn overlapping_ranges(
 
 /// Reads one claimant's reservations. The query names its index, because SQLite would otherwise use the primary key and
 /// scan the whole bucket.
-fn of_claimant(c: &Connection, bucket: &BucketId, once: &Digest) -> Result<Vec<VotedReservation>, StoreError> {
+fn claimant_reservations(
+    c: &Connection,
+    bucket: &BucketId,
+    exclusion_key: &Digest,
+) -> Result<Vec<VotedReservation>, StoreError> {
     let sql = format!("{COLUMNS} INDEXED BY claim_by_claimant WHERE once = ?1 AND line = ?2");
-    Ok(group_ranges(all(c, &sql, params![once.0, bucket.0.0], range)?))
+    Ok(group_ranges(all(c, &sql, params![exclusion_key.0, bucket.0.0], range)?))
 }
 
 /// One row, which is one reserved range.
@@ -279,7 +291,13 @@ fn group_ranges(mut ranges: Vec<RangeRow>) -> Vec<VotedReservation> {
     ranges.sort_by_key(|p| p.interval);
     let mut reservations: BTreeMap<(Claimant, u32), VotedReservation> = BTreeMap::new();
     for RangeRow { by, nth, interval, first, last } in ranges {
-        let empty = || VotedReservation { claimant: by.clone(), nth, intervals: Vec::new(), first, last };
+        let empty = || VotedReservation {
+            claimant: by.clone(),
+            nth,
+            intervals: Vec::new(),
+            first_issued_at: first,
+            last_issued_at: last,
+        };
         let voted = reservations.entry((by.clone(), nth)).or_insert_with(empty);
         if voted.intervals.last() != Some(&interval) {
             voted.intervals.push(interval);

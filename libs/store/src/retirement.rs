@@ -17,7 +17,7 @@ pub fn store(c: &Connection, key: &KeyName, write: &RetirementWrite) -> Result<(
         RetirementWrite::Certified { stage: retirement, certificate } => {
             let sql = "INSERT INTO key_end (name, state, certificate) VALUES (?1, ?2, ?3)
                        ON CONFLICT DO UPDATE SET state = ?2, certificate = ?3";
-            run(c, sql, params![key, retirement.certified().as_str(), certificate]).map(|_| ())
+            run(c, sql, params![key, retirement.state_once_certified().as_str(), certificate]).map(|_| ())
         }
         RetirementWrite::Destroyable => Ok(()),
         RetirementWrite::EraseShare => {

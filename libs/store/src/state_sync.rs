@@ -49,9 +49,9 @@ pub fn store(c: &Connection, write: &StateSyncWrite) -> Result<(), StoreError> {
     }
 }
 
-pub fn bind(c: &Connection, bound: &InheritedRequest) -> Result<(), StoreError> {
+pub fn put_inherited_request(c: &Connection, inherited: &InheritedRequest) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO bound_request (tenant, request, body) VALUES (?1, ?2, ?3)";
-    run(c, sql, params![bound.tenant.as_str(), bound.request.0, bound.to_bytes()]).map(drop)
+    run(c, sql, params![inherited.tenant.as_str(), inherited.request.0, inherited.to_bytes()]).map(drop)
 }
 
 pub fn state(c: &Connection) -> Read<Option<StateSyncRow>> {
@@ -73,9 +73,9 @@ pub fn sync_sources(c: &Connection) -> Read<Vec<SyncSourceRow>> {
     })
 }
 
-pub fn bound_request(c: &Connection, (tenant, request): RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+pub fn inherited_request(c: &Connection, (tenant, request): RequestRef<'_>) -> Read<Option<InheritedRequest>> {
     let sql = "SELECT body FROM bound_request WHERE tenant = ?1 AND request = ?2";
-    first(c, sql, params![tenant.as_str(), request.0], bound_row)
+    first(c, sql, params![tenant.as_str(), request.0], inherited_row)
 }
 
 pub fn synced_name(c: &Connection, key: &KeyName) -> Read<Vec<SyncedKeyName>> {
@@ -86,7 +86,7 @@ pub fn synced_name(c: &Connection, key: &KeyName) -> Read<Vec<SyncedKeyName>> {
     })
 }
 
-fn bound_row(row: &Row<'_>) -> Read<InheritedRequest> {
+fn inherited_row(row: &Row<'_>) -> Read<InheritedRequest> {
     InheritedRequest::from_bytes(&column::<Vec<u8>>(row, 0)?)
         .ok_or_else(|| damaged("table bound_request: invalid body"))
 }
@@ -106,7 +106,7 @@ impl StateSyncStore for SqliteStore {
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
-        bound_request(&self.reader(), request)
+        inherited_request(&self.reader(), request)
     }
 
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {
@@ -132,7 +132,7 @@ impl StateSyncStore for SqliteStore {
 
     fn list_inherited_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<InheritedRequest>> {
         let sql = "SELECT body FROM bound_request WHERE (tenant, request) > (?1, ?2) ORDER BY tenant, request LIMIT ?3";
-        all(&self.reader(), sql, page_params(after, limit), bound_row)
+        all(&self.reader(), sql, page_params(after, limit), inherited_row)
     }
 
     fn list_reservations(&self, after: Option<ReservationKey>, limit: u32) -> Read<Vec<(BucketId, VotedReservation)>> {

@@ -13,7 +13,7 @@ use tally_domain::key::end::RetirementState;
 use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
 use tally_ports::hsm::KekId;
 use tally_ports::store::rules::{
-    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+    ActiveBundle, Activity, KeyBlockers, Progress, Read, RequestBlockers, RequestRef, StoredAttempt, Tables,
 };
 use tally_ports::store::{
     ApprovalRow, AttemptId, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow, StateSyncRow,
@@ -37,7 +37,7 @@ impl Tables for SqlTables<'_> {
         let sql = "SELECT result, EXISTS (SELECT 1 FROM waiting WHERE tenant = ?1 AND request = ?2)
                    FROM request WHERE tenant = ?1 AND request = ?2";
         first(self.0, sql, params![tenant.as_str(), request.0], |row| {
-            Ok(Progress { result: column(row, 0)?, waited: column(row, 1)? })
+            Ok(Progress { result: column(row, 0)?, awaited_approval: column(row, 1)? })
         })
     }
 
@@ -58,8 +58,8 @@ impl Tables for SqlTables<'_> {
         Ok(found.unwrap_or_default())
     }
 
-    fn objections(&self, (tenant, request): RequestRef<'_>) -> Read<Objections> {
-        approvals::objections(self.0, tenant, request)
+    fn request_blockers(&self, (tenant, request): RequestRef<'_>) -> Read<RequestBlockers> {
+        approvals::rejection_and_cancellation(self.0, tenant, request)
     }
 
     fn verdicts(&self, (tenant, request): RequestRef<'_>) -> Read<Vec<ApprovalRow>> {
@@ -112,8 +112,8 @@ impl Tables for SqlTables<'_> {
         self.exists("SELECT 1 FROM freeze WHERE node = ?1 AND id = ?2", params![name.by.as_str(), name.id.0])
     }
 
-    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
-        freeze::stops(self.0, key)
+    fn key_blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
+        freeze::key_blockers(self.0, key)
     }
 
     fn state_sync(&self) -> Read<Option<StateSyncRow>> {
@@ -125,7 +125,7 @@ impl Tables for SqlTables<'_> {
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
-        state_sync::bound_request(self.0, request)
+        state_sync::inherited_request(self.0, request)
     }
 
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {

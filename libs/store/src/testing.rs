@@ -51,7 +51,7 @@ pub enum Cell {
     /// Bytes.
     Bytes(Vec<u8>),
     /// The value of the same column in another row.
-    Of(u8),
+    CopyFromRow(u8),
 }
 
 /// A change of one cell. Table, column and row are numbers; a number beyond the last wraps around.
@@ -110,7 +110,7 @@ impl TamperableDb {
             run(&connection, &format!("DROP TRIGGER {trigger}"), params![])?;
         }
         let tables = names("table")?.into_iter().filter(|name| !history::TABLES.contains(&name.as_str()));
-        let tables = tables.map(|name| Table::of(&connection, name)).collect::<Result<_, _>>()?;
+        let tables = tables.map(|name| Table::read_schema(&connection, name)).collect::<Result<_, _>>()?;
         connection.pragma_update(None, "foreign_keys", false).map_err(sqlite_error)?;
         connection.pragma_update(None, "ignore_check_constraints", true).map_err(sqlite_error)?;
         Ok(Self { connection, tables })
@@ -150,7 +150,7 @@ impl TamperableDb {
 }
 
 impl Table {
-    fn of(c: &Connection, name: String) -> Result<Self, StoreError> {
+    fn read_schema(c: &Connection, name: String) -> Result<Self, StoreError> {
         let sql = "SELECT name, pk FROM pragma_table_info(?1) ORDER BY cid";
         let columns = all(c, sql, [&name], |row| Ok((column::<String>(row, 0)?, column::<i64>(row, 1)?)))?;
         let key: Vec<_> = columns.iter().filter(|(_, pk)| *pk > 0).map(|(name, _)| name.as_str()).collect();
@@ -178,7 +178,7 @@ impl Table {
             Cell::Number(number) => (Value::Integer(*number), false),
             Cell::Text(bytes) => (Value::Blob(bytes.clone()), true),
             Cell::Bytes(bytes) => (Value::Blob(bytes.clone()), false),
-            Cell::Of(other) => (value(i64::from(*other) % rows)?, false),
+            Cell::CopyFromRow(other) => (value(i64::from(*other) % rows)?, false),
         };
         let expression = if text { "CAST(?1 AS TEXT)" } else { "?1" };
         let quoted_value =
@@ -199,11 +199,11 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
         ($($read:expr),+ $(,)?) => { $( let _ = writeln!(all, "{:?}", $read?); )+ };
     }
     let RowIds { tenant, domain, .. } = names;
-    add!(read::requests(c, tenant, None, 100), approvals::all_waiting(c), approvals::ended(c, tenant));
+    add!(read::requests(c, tenant, None, 100), approvals::pending_requests(c), approvals::ended(c, tenant));
     for request in &names.requests {
         add!(read::request(c, tenant, request), read::attempts(c, tenant, request));
-        add!(approvals::waiting(c, tenant, request), approvals::approvals(c, tenant, request));
-        add!(approvals::cancellation(c, tenant, request), approvals::objections(c, tenant, request));
+        add!(approvals::pending_request(c, tenant, request), approvals::approvals(c, tenant, request));
+        add!(approvals::cancellation(c, tenant, request), approvals::rejection_and_cancellation(c, tenant, request));
     }
     for bucket in &names.buckets {
         add!(reservations::bucket(c, bucket));
@@ -220,7 +220,7 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
     add!(freeze::freezes(c), freeze::unfreezes(c), bundle::active(c), bundle::bundles(c), bundle::vetoes(c));
     add!(bundle::envelope(c, &names.bundle), retirement::rows(c));
     add!(vault::domain(c, domain), vault::domains(c), vault::data_keys(c, domain), vault::index_keys(c, domain));
-    add!(keks::all_of(c, domain), keks::pending_destruction(c), vault::has_rows(c, domain));
+    add!(keks::domain_keks(c, domain), keks::pending_destruction(c), vault::has_rows(c, domain));
     for token in vault::tokens(c, domain, None, 100)? {
         add!(vault::token(c, domain, &token.token));
     }
@@ -231,11 +231,17 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
 }
 
 impl SqliteStore {
-    /// As [`SqliteStore::become_owner`], but simulates a later software version that has `script` as one more migration.
+    /// As [`SqliteStore::become_owner`], but simulates a later software version that has `script` as one more
+    /// migration.
     ///
     /// # Errors
     /// As [`SqliteStore::become_owner`].
-    pub fn own_as_later_release(&self, term: Term, journal: Box<dyn Journal>, script: &str) -> Result<(), StoreError> {
+    pub fn become_owner_as_later_version(
+        &self,
+        term: Term,
+        journal: Box<dyn Journal>,
+        script: &str,
+    ) -> Result<(), StoreError> {
         self.become_owner_with(term, journal, &[&MIGRATIONS[..], &[script]].concat())
     }
 

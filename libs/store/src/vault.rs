@@ -101,7 +101,7 @@ impl Vault for SqliteStore {
     }
 
     fn domain_keks(&self, domain: &TokenDomain) -> Result<Vec<DomainKekRow>, StoreError> {
-        keks::all_of(&self.reader(), domain)
+        keks::domain_keks(&self.reader(), domain)
     }
 
     fn has_rows(&self, domain: &TokenDomain) -> Result<bool, StoreError> {

@@ -194,7 +194,8 @@ fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch]) -> Result<Outco
     }
 }
 
-/// Applies the write batches that are not refused. Returns all outcomes and what `apply` recorded, which on a replica is the changes for the journal.
+/// Applies the write batches that are not refused. Returns all outcomes and what `apply` recorded, which on a replica
+/// is the changes for the journal.
 ///
 /// A savepoint copies every page that its batch changes, and nearly all batches succeed. The first pass therefore uses
 /// none. If a batch is refused, the transaction restarts without it, and with a savepoint for each of the others.

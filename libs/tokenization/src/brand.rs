@@ -82,7 +82,7 @@ const RANGES: [(u32, u32, RangeInclusive<u8>, Brand); 64] = [
 
 /// The brand of a card number with these digits (0 to 9, not ASCII). It is unknown if the brand does not issue this
 /// length.
-pub fn of(digits: impl ExactSizeIterator<Item = u8>) -> Brand {
+pub fn detect(digits: impl ExactSizeIterator<Item = u8>) -> Brand {
     let length = digits.len();
     let prefix = digits.zip(0..PREFIX_DIGITS).fold(0, |n, (digit, _)| n * 10 + u32::from(digit));
     RANGES

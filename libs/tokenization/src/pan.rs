@@ -157,7 +157,7 @@ impl Pan {
 
     /// Its brand.
     pub fn brand(&self) -> Brand {
-        brand::of(self.values())
+        brand::detect(self.values())
     }
 
     /// Its first digits, as many as may be stored: eight if it has sixteen or more, otherwise six, and fewer if less
@@ -254,7 +254,7 @@ fn is_last_group(card: &[u8], groups: usize, rest: &str) -> bool {
 /// Whether these digits are a card number of a known brand, with a length that it issues.
 fn is_issued(digits: &[u8]) -> bool {
     let fits = (usize::from(DIGITS_MIN)..=usize::from(DIGITS_MAX)).contains(&digits.len());
-    fits && luhn::is_valid(digits.iter().copied()) && brand::of(digits.iter().copied()) != Brand::Unknown
+    fits && luhn::is_valid(digits.iter().copied()) && brand::detect(digits.iter().copied()) != Brand::Unknown
 }
 
 /// Builds a masked card number from its length and its first and last digits, which a stored row has unencrypted.

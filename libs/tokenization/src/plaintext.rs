@@ -21,8 +21,9 @@ pub fn contains_pan(text: &[u8]) -> bool {
 /// The field of an intent that holds a card number, if one does. Content that is to be signed is not searched: long
 /// numbers are normal there, and it belongs to the signer.
 pub fn field_with_pan(intent: &Intent) -> Option<&'static str> {
-    let own = [("note", intent.note.as_str()), ("key", intent.key.as_str()), ("chain", intent.chain.as_str())];
-    let of_own = own.into_iter().find(|(_, text)| contains_pan(text.as_bytes())).map(|(field, _)| field);
+    let text_fields = [("note", intent.note.as_str()), ("key", intent.key.as_str()), ("chain", intent.chain.as_str())];
+    let in_text_fields =
+        text_fields.into_iter().find(|(_, text)| contains_pan(text.as_bytes())).map(|(field, _)| field);
     let in_attestation = |attestation: Attestation| {
         let verdict = attestation.verdict.as_ref().map_or("", |verdict| verdict.as_str());
         [attestation.source.as_str(), attestation.model.as_str(), verdict]
@@ -30,7 +31,9 @@ pub fn field_with_pan(intent: &Intent) -> Option<&'static str> {
             .any(|text| contains_pan(text.as_bytes()))
     };
     let in_attestations = || intent.statements.iter().filter_map(Attestation::claimed).any(in_attestation);
-    of_own.or_else(|| in_attestations().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
+    in_text_fields
+        .or_else(|| in_attestations().then_some("statements"))
+        .or_else(|| content_field(intent.kind, &intent.content))
 }
 
 /// Returns the text field within an intent's content that holds a card number, if any. Content that cannot be decoded
@@ -63,11 +66,11 @@ fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
 /// context, and the first software version detected only ASCII digits separated by spaces and dashes. Unwrap and rewrap
 /// contexts are therefore searched only for that form.
 fn context_contains_pan(spec: &WrapSpec) -> bool {
-    let is_new = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
+    let is_ignored_by_first_version = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
     let has_pan = |text: &str| match spec.call {
         WrapCall::GenerateDataKey { .. } | WrapCall::Wrap { .. } => contains_pan(text.as_bytes()),
         WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => {
-            text.split(is_new).any(|part| contains_pan(part.as_bytes()))
+            text.split(is_ignored_by_first_version).any(|part| contains_pan(part.as_bytes()))
         }
     };
     spec.context.pairs().any(|(key, value)| has_pan(key) || has_pan(value))

@@ -45,11 +45,11 @@ struct Position {
 /// A page does not follow the previous one, which indicates a bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a page of a rotation does not follow the previous page")]
-pub struct Backwards;
+pub struct PageOutOfOrder;
 
 impl Rotation {
     /// The rotation that a stored row describes.
-    pub fn of(domain: TokenDomain, row: RotationRow) -> Self {
+    pub fn from_row(domain: TokenDomain, row: RotationRow) -> Self {
         let state = row.state;
         let position = Position { domain, row };
         match state {
@@ -78,15 +78,15 @@ impl Running {
     /// Records a finished page, up to its last card token. The write must go in the write batch that stores the page.
     ///
     /// # Errors
-    /// [`Backwards`] if `last` does not sort after the cursor.
+    /// [`PageOutOfOrder`] if `last` does not sort after the cursor.
     pub fn finish_page(
         mut self,
         last: CardToken,
         tokens: u32,
         at: UnixMillis,
-    ) -> Result<(Self, CursorWrite), Backwards> {
+    ) -> Result<(Self, CursorWrite), PageOutOfOrder> {
         if self.after().is_some_and(|after| last <= *after) {
-            return Err(Backwards);
+            return Err(PageOutOfOrder);
         }
         let Position { domain, row } = &mut self.0;
         row.done = row.done.saturating_add(u64::from(tokens));
@@ -119,7 +119,7 @@ impl Paused {
 
 impl Finished {
     /// The key version that all tokens are now under.
-    pub fn to(&self) -> u32 {
+    pub fn target_version(&self) -> u32 {
         self.0.row.to
     }
 }

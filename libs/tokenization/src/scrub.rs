@@ -208,5 +208,5 @@ fn is_card(text: &[u8]) -> bool {
     digits.extend(text.chars().filter_map(digit).take(DIGITS_MAX));
     digits.len() >= DIGITS_MIN
         && luhn::is_valid(digits.iter().copied())
-        && brand::of(digits.iter().copied()) != Brand::Unknown
+        && brand::detect(digits.iter().copied()) != Brand::Unknown
 }

@@ -205,8 +205,8 @@ impl Checked {
 
     /// The lengths of the card numbers that the accepted brands issue.
     fn lengths(&self) -> RangeInclusive<u8> {
-        let of = |brand: &Brand| brand::lengths(*brand);
-        let brands = || self.0.brands.iter().map(of);
+        let brand_lengths = |brand: &Brand| brand::lengths(*brand);
+        let brands = || self.0.brands.iter().map(brand_lengths);
         match (brands().map(|l| *l.start()).min(), brands().map(|l| *l.end()).max()) {
             (Some(min), Some(max)) => min..=max,
             _ => brand::lengths(Brand::Unknown),

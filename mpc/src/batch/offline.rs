@@ -1,6 +1,7 @@
 //! Generates the presignatures of a batch, one group at a time. The state machines of a group run in lockstep. One
-//! message carries a round for all of them: the group number, then one part per state machine. A batch therefore stays within
-//! the message size and in-flight count that peer connections and session message queues allow for one signature.
+//! message carries a round for all of them: the group number, then one part per state machine. A batch therefore stays
+//! within the message size and in-flight count that peer connections and session message queues allow for one
+//! signature.
 
 use super::{Presignatures, append, split};
 use crate::fault::{BadMessage, Fault, Misuse};

@@ -21,7 +21,8 @@ pub(super) fn child(
     let mut chain = *chain_code;
     for step in path.steps() {
         let (left, next) = hmac_step(&chain, &encode(&key), *step)?;
-        // BIP-32 does not reduce the left half of the HMAC. If it is at least the group order, the child does not exist.
+        // BIP-32 does not reduce the left half of the HMAC. If it is at least the group order, the child does not
+        // exist.
         tweak += canonical_scalar(left)?;
         key = add_tweak(&root, &tweak)?;
         chain = next;

@@ -1,9 +1,11 @@
-//! DKLs23 key generation (ePrint 2023/602, protocol 9.1) with the oblivious transfer (OT) set-up of every pair of parties.
+//! DKLs23 key generation (ePrint 2023/602, protocol 9.1) with the oblivious transfer (OT) set-up of every pair of
+//! parties.
 //!
-//! Round 1 sends each receiver its fragment: the sender's polynomial evaluated at the receiver's index. Round 2 broadcasts commitments to the proof of the public
-//! share and to the chain code, and sends a commitment to the pair's zero-share seed, from which signers derive masks that sum to zero. Round 3 sends an echo (a hash of all broadcasts) of round 2,
-//! the committed values, and the pair's OT set-up. The library keeps commitment and proof in one struct, but the proof
-//! is sent only in round 3.
+//! Round 1 sends each receiver its fragment: the sender's polynomial evaluated at the receiver's index. Round 2
+//! broadcasts commitments to the proof of the public share and to the chain code, and sends a commitment to the pair's
+//! zero-share seed, from which signers derive masks that sum to zero. Round 3 sends an echo (a hash of all broadcasts)
+//! of round 2, the committed values, and the pair's OT set-up. The library keeps commitment and proof in one struct,
+//! but the proof is sent only in round 3.
 //!
 //! The values revealed in round 3 need no echo. The echoed commitments of round 2 bind each party to one value, and all
 //! n sign the transcript.
@@ -37,7 +39,7 @@ const SALT_BYTES: usize = 64;
 pub(super) struct Fragments {
     threshold: Threshold,
     session: DkgSession<Secp256k1>,
-    own: Zeroizing<[u8; 32]>,
+    own_fragment: Zeroizing<[u8; 32]>,
 }
 
 /// Waits for round 2.
@@ -53,9 +55,9 @@ pub(crate) struct Reveals {
     threshold: Threshold,
     session: DkgSession<Secp256k1>,
     proof: ProofCommitment<Secp256k1>,
-    committed: BTreeMap<PartyIndex, Committed>,
-    zero: Vec<TransmitInitZeroSharePhase2to4>,
-    own: BroadcastDerivationPhase3to4,
+    committed: BTreeMap<PartyIndex, BroadcastCommitments>,
+    zero_share_commitments: Vec<TransmitInitZeroSharePhase2to4>,
+    own_chain_code: BroadcastDerivationPhase3to4,
     echo: Digest,
 }
 
@@ -69,14 +71,14 @@ pub(crate) struct ExistingKey {
 
 /// The commitments that every party broadcasts in round 2.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct Committed {
+struct BroadcastCommitments {
     proof: [u8; 32],
     chain_code: [u8; 32],
 }
 
 #[derive(Serialize, Deserialize)]
 struct Commitment {
-    all: Committed,
+    all: BroadcastCommitments,
     zero: TransmitInitZeroSharePhase2to4,
 }
 
@@ -118,13 +120,13 @@ pub(super) fn start(ctx: &PartyContext, threshold: Threshold) -> Result<(Fragmen
         Ok(Zeroizing::new(<[u8; 32]>::from(scalar.to_repr())))
     };
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(*fragment(to)?))?;
-    Ok((Fragments { threshold, own: fragment(ctx.me)?, session }, messages))
+    Ok((Fragments { threshold, own_fragment: fragment(ctx.me)?, session }, messages))
 }
 
 impl Fragments {
     pub(super) fn step(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Commitments, Messages), Fault> {
         let received = bodies.decode(|_, bytes: &[u8; 32]| scalar(bytes).map(drop).ok_or(BadMessage::Malformed))?;
-        let fragments: Option<Vec<Scalar>> = received.values().chain([&*self.own]).map(scalar).collect();
+        let fragments: Option<Vec<Scalar>> = received.values().chain([&*self.own_fragment]).map(scalar).collect();
         let fragments = Zeroizing::new(fragments.ok_or(Fault::Bug { what: "own fragment" })?);
         Commitments::new(ctx, self.threshold, self.session, &fragments)
     }
@@ -138,7 +140,7 @@ impl Commitments {
         fragments: &[Scalar],
     ) -> Result<(Self, Messages), Fault> {
         let (proof, zero, chain_code) = session.phase2(fragments).map_err(|abort| dkls::fault(&abort, ctx.me, 1))?;
-        let all = Committed { proof: proof.commitment, chain_code: chain_code.cc_commitment };
+        let all = BroadcastCommitments { proof: proof.commitment, chain_code: chain_code.cc_commitment };
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
             Ok(Commitment { all, zero: zero.ok_or(Fault::Bug { what: "no commitment for a peer" })?.clone() })
@@ -148,7 +150,7 @@ impl Commitments {
 
     pub(crate) fn step(mut self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Reveals, Messages), Fault> {
         let received = bodies.decode(|from, c: &Commitment| dkls::check_parties(&c.zero.parties, from, ctx.me))?;
-        let own = Committed { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
+        let own = BroadcastCommitments { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
         let committed: BTreeMap<_, _> = received.iter().map(|(p, c)| (*p, c.all)).chain([(ctx.me, own)]).collect();
         let echo = echo_hash(ctx, 2, &committed)?;
         let (zero, mul, chain_code) = self.session.phase3().map_err(|abort| dkls::fault(&abort, ctx.me, 2))?;
@@ -167,7 +169,18 @@ impl Commitments {
         })?;
         let zero = received.into_values().map(|c| c.zero).collect();
         let Self { threshold, session, proof, .. } = self;
-        Ok((Reveals { threshold, session, proof, committed, zero, own: chain_code, echo }, messages))
+        Ok((
+            Reveals {
+                threshold,
+                session,
+                proof,
+                committed,
+                zero_share_commitments: zero,
+                own_chain_code: chain_code,
+                echo,
+            },
+            messages,
+        ))
     }
 }
 
@@ -191,7 +204,7 @@ impl Reveals {
             let sender_index = dkls::index(*party)?;
             committed.insert(sender_index, BroadcastDerivationPhase2to4 { sender_index, cc_commitment: c.chain_code });
         }
-        opened.insert(dkls::index(ctx.me)?, self.own);
+        opened.insert(dkls::index(ctx.me)?, self.own_chain_code);
         let mut proofs = vec![self.proof];
         let (mut zero, mut mul) = (Vec::new(), Vec::new());
         for (from, reveal) in received {
@@ -205,7 +218,7 @@ impl Reveals {
         }
         let (mut party, group) = self
             .session
-            .phase4(&proofs, &self.zero, &zero, &mul, &committed, &opened, |_| String::new())
+            .phase4(&proofs, &self.zero_share_commitments, &zero, &mul, &committed, &opened, |_| String::new())
             .map_err(|abort| dkls::fault(&abort, ctx.me, 3))?;
         let public_share = |p| group.verifying_share(dkls::index(p)?).map_or_else(no_share, point_bytes);
         let public = KeyPublic {
@@ -229,7 +242,7 @@ impl Reveals {
 
     /// Hashes the values that each party revealed to all others.
     fn hash_reveals(&self, ctx: &PartyContext, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
-        let (chain_code, salt) = (&self.own.aux_chain_code, &self.own.cc_salt);
+        let (chain_code, salt) = (&self.own_chain_code.aux_chain_code, &self.own_chain_code.cc_salt);
         let own = (&self.proof.proof, chain_code, salt);
         let others = received.iter().map(|(p, r)| (*p, (&r.proof, &r.chain_code, &r.chain_code_salt)));
         echo_hash(ctx, 3, &others.chain([(ctx.me, own)]).collect())

@@ -1,8 +1,8 @@
-//! FROST key generation (ePrint 2020/852, figure 1) in which the parties also compare an echo, a hash of everything that was broadcast, because the protocol
-//! is insecure without a real broadcast channel.
+//! FROST key generation (ePrint 2020/852, figure 1) in which the parties also compare an echo, a hash of everything
+//! that was broadcast, because the protocol is insecure without a real broadcast channel.
 //!
-//! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code. Every receiver gets the same message.
-//! Round 2: echo of round 1, and the receiver's secret share.
+//! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code. Every receiver gets
+//! the same message. Round 2: echo of round 1, and the receiver's secret share.
 
 use super::{KeygenOutput, echo, output};
 use crate::fault::{BadMessage, Disagreement, Fault};
@@ -22,7 +22,7 @@ use tally_domain::{Digest, PartyIndex, Threshold};
 pub(super) struct Commitments<C: Suite> {
     threshold: Threshold,
     secret: round1::SecretPackage<C>,
-    own: Commitment<C>,
+    own_commitment: Commitment<C>,
 }
 
 /// Waits for round 2.
@@ -60,7 +60,7 @@ pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
         .map_err(|e| frost::fault(&e, 1, Disagreement::PublicKey))?;
     let own = Commitment { package, entropy };
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(&own))?;
-    Ok((Commitments { threshold, secret, own }, messages))
+    Ok((Commitments { threshold, secret, own_commitment: own }, messages))
 }
 
 impl<C: Suite> Commitments<C> {
@@ -68,13 +68,13 @@ impl<C: Suite> Commitments<C> {
         let t = usize::from(self.threshold.t());
         let received = bodies.decode(|_, c: &Commitment<C>| {
             // A longer polynomial would raise the threshold of everyone's key (TOB-SILA-1).
-            let degree = c.package.commitment().serialize().map_err(|_| BadMessage::Malformed)?.len();
-            if degree == t { Ok(()) } else { Err(BadMessage::Malformed) }
+            let coefficient_count = c.package.commitment().serialize().map_err(|_| BadMessage::Malformed)?.len();
+            if coefficient_count == t { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
-        let own_bytes = wire::encode(&self.own)?;
+        let own_bytes = wire::encode(&self.own_commitment)?;
         let by_party: BTreeMap<_, _> = bodies.raw().chain([(ctx.me, own_bytes.as_slice())]).collect();
         let echo = echo(ctx, 1, by_party);
-        let chain_code = chain_code(ctx, &received, &self.own);
+        let chain_code = chain_code(ctx, &received, &self.own_commitment);
         let packages: BTreeMap<_, _> = received
             .into_iter()
             .map(|(from, c)| Ok((frost::identifier(from)?, c.package)))

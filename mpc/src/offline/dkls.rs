@@ -3,8 +3,10 @@
 //! same message then has no effect. The quorum certificate replaces it by binding the presignature to one digest
 //! (S-3.4).
 //!
-//! Round 1 sends a commitment to the party's instance point (its term of the nonce point R), and the oblivious transfer (OT) extension. Round 2 opens the commitment and completes the two-party multiplications. Nothing is broadcast. A party that shows different instance points to different peers passes each pair's checks, but
-//! leaves them with different R and so with different bindings: they never certify a digest together.
+//! Round 1 sends a commitment to the party's instance point (its term of the nonce point R), and the oblivious transfer
+//! (OT) extension. Round 2 opens the commitment and completes the two-party multiplications. Nothing is broadcast. A
+//! party that shows different instance points to different peers passes each pair's checks, but leaves them with
+//! different R and so with different bindings: they never certify a digest together.
 
 use super::Material as AnyMaterial;
 use crate::dkls;

@@ -1,4 +1,5 @@
-//! FROST round 1 (RFC 9591, section 5.1): one pair of hedged nonces for one signature (S-3.10). A hedged nonce is derived from both fresh randomness and the secret share.
+//! FROST round 1 (RFC 9591, section 5.1): one pair of hedged nonces for one signature (S-3.10). A hedged nonce is
+//! derived from both fresh randomness and the secret share.
 
 use super::Material as AnyMaterial;
 use crate::fault::{Disagreement, Fault};

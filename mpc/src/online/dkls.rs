@@ -1,9 +1,10 @@
 //! The online round of DKLs23 with a re-randomised presignature (ePrint 2021/1330): `R' = R + delta*G`, `u' = u +
 //! delta*phi`, `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
 //!
-//! Here `phi`, `u` and `v` come from the presignature's [`Material`], `m` is the digest, `tweak` derives the child key, and `delta` is an unpredictable public shift. Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
-//! and a forgery when the digest is chosen after R is known. Reusing a presignature is never safe, even with
-//! re-randomisation.
+//! Here `phi`, `u` and `v` come from the presignature's [`Material`], `m` is the digest, `tweak` derives the child key,
+//! and `delta` is an unpredictable public shift. Without delta, presignatures allow a cube-root attack when combined
+//! with additive derivation (RUSTSEC-2025-0127), and a forgery when the digest is chosen after R is known. Reusing a
+//! presignature is never safe, even with re-randomisation.
 
 use super::SignTask;
 use crate::fault::{Disagreement, Fault, Misuse};
@@ -34,7 +35,8 @@ pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) ->
     let delta = delta(material, task, binding);
     let big_r = (ProjectivePoint::from(material.big_r) + ProjectivePoint::GENERATOR * delta).to_affine();
     let r = Scalar::reduce(&big_r.x());
-    // A zero shift, a zero r or an R at infinity would make the signature unsafe or invalid. Each has probability 2^-256.
+    // A zero shift, a zero r or an R at infinity would make the signature unsafe or invalid. Each has probability
+    // 2^-256.
     if bool::from(delta.is_zero()) || bool::from(r.is_zero()) || big_r == AffinePoint::IDENTITY {
         return Err(task.mismatch(Disagreement::Input));
     }
@@ -49,7 +51,7 @@ pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) ->
 pub(super) fn combine(task: &SignTask, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> Result<Signature, Fault> {
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, task.read(*from, bytes)?)));
     let partials: BTreeMap<PartyIndex, Partial> = partials.collect::<Result<_, Fault>>()?;
-    let big_r = partials.values().next().ok_or(Fault::caller(Misuse::NotAllOfS))?.big_r;
+    let big_r = partials.values().next().ok_or(Fault::caller(Misuse::MissingSigner))?.big_r;
     if partials.values().any(|p| p.context != task.context.0 || p.big_r != big_r) {
         return Err(task.mismatch(Disagreement::Input));
     }

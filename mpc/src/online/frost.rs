@@ -80,7 +80,7 @@ pub(super) fn combine<C: Suite>(
 ) -> Result<Signature, Fault> {
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, Partial::read(task, *from, bytes)?)));
     let partials: BTreeMap<_, _> = partials.collect::<Result<_, Fault>>()?;
-    let (from, first) = partials.iter().next().ok_or(Fault::caller(Misuse::NotAllOfS))?;
+    let (from, first) = partials.iter().next().ok_or(Fault::caller(Misuse::MissingSigner))?;
     let same = |p: &Partial<'_>| *p.context == task.context.0 && p.list == first.list;
     if !partials.values().all(same) {
         // A partial was made for another input or list. The first partial may be the dishonest one, so nobody is

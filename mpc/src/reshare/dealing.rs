@@ -1,4 +1,6 @@
-//! Round 1 of a reshare. Each dealer multiplies its old share by its Lagrange coefficient, and splits the product among the new holders with Shamir's scheme. A new share is the sum of the values that its holder receives from all dealers.
+//! Round 1 of a reshare. Each dealer multiplies its old share by its Lagrange coefficient, and splits the product among
+//! the new holders with Shamir's scheme. A new share is the sum of the values that its holder receives from all
+//! dealers.
 
 use super::ResharePlan;
 use crate::bare::BareShare;
@@ -8,7 +10,8 @@ use crate::keygen::echo;
 use crate::machine::{PartyContext, RoundMessages};
 use crate::share::KeyPublic;
 use crate::sharing::{
-    Polynomial, SecretScalar, committed_at, lagrange, point_bytes, public, read_point, read_secret, secret, sum,
+    Polynomial, SecretScalar, committed_at, lagrange, point_bytes, read_point, read_secret, secret, sum,
+    times_generator,
 };
 use frost_core::{Element, Group as _};
 use rand_core::CryptoRng;
@@ -44,7 +47,8 @@ pub(super) fn deal<C: Suite, R: CryptoRng + ?Sized>(
     let constant = secret::<C>(read_secret::<C>(share.scalar().expose())?.to_scalar() * weight);
     let polynomial = Polynomial::random(constant, plan.to.t(), rng);
     let commitment = polynomial.commitment()?;
-    let dealing = |to| Ok((to, Dealing { commitment: commitment.clone(), term: polynomial.at(to)?.serialize() }));
+    let dealing =
+        |to| Ok((to, Dealing { commitment: commitment.clone(), term: polynomial.evaluate_at(to)?.serialize() }));
     plan.to.parties().map(dealing).collect()
 }
 
@@ -52,18 +56,18 @@ pub(super) fn deal<C: Suite, R: CryptoRng + ?Sized>(
 pub(super) fn receive<C: Suite>(
     plan: &ResharePlan,
     ctx: &PartyContext,
-    own: Option<Dealing>,
+    own_dealing: Option<Dealing>,
     bodies: &RoundMessages,
 ) -> Result<NewShare, Fault> {
     let mut received = bodies.decode(|from, dealing: &Option<Dealing>| {
         if dealing.is_some() == plan.dealers.contains_key(&from) { Ok(()) } else { Err(BadMessage::Malformed) }
     })?;
-    received.insert(ctx.me, own);
+    received.insert(ctx.me, own_dealing);
     let mut joint = vec![C::Group::identity(); usize::from(plan.to.t())];
     let (mut terms, mut broadcasts) = (Vec::with_capacity(plan.dealers.len()), Vec::new());
-    for (dealer, old) in &plan.dealers {
+    for (dealer, old_index) in &plan.dealers {
         let dealing = received.remove(dealer).flatten().ok_or(Fault::Bug { what: "no dealing of a dealer" })?;
-        let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old), ctx.me)?;
+        let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old_index), ctx.me)?;
         joint.iter_mut().zip(commitment).for_each(|(sum, point)| *sum = *sum + point);
         terms.push(term);
         broadcasts.push((*dealer, dealing.commitment.concat()));
@@ -85,7 +89,7 @@ pub(super) fn receive<C: Suite>(
 fn check<C: Suite>(
     plan: &ResharePlan,
     dealing: &Dealing,
-    (dealer, old): (PartyIndex, PartyIndex),
+    (dealer, old_index): (PartyIndex, PartyIndex),
     me: PartyIndex,
 ) -> Result<(Vec<Element<C>>, SecretScalar<C>), Fault> {
     let malformed = Fault::Violation { culprit: dealer, round: 1, what: BadMessage::Malformed };
@@ -96,13 +100,13 @@ fn check<C: Suite>(
     let points = dealing.commitment.iter().map(|point| read_point::<C>(point));
     let commitment = points.collect::<Option<Vec<_>>>().ok_or(malformed)?;
     let term = read_secret::<C>(&dealing.term).map_err(|_| malformed)?;
-    let old_share = KeyPublic::from_record(&plan.from).share_of(old).and_then(read_point::<C>);
+    let old_share = KeyPublic::from_record(&plan.from).share_of(old_index).and_then(read_point::<C>);
     let old_share = old_share.ok_or(Fault::caller(Misuse::BadPublicKey))?;
     let cheat = |what| Fault::Malicious { culprit: dealer, round: 1, what };
-    if commitment.first() != Some(&(old_share * lagrange::<C>(plan.dealers.values().copied(), old)?)) {
+    if commitment.first() != Some(&(old_share * lagrange::<C>(plan.dealers.values().copied(), old_index)?)) {
         return Err(cheat(FailedCheck::ConstantTerm));
     }
-    if public(&term) != committed_at::<C>(&commitment, me)? {
+    if times_generator(&term) != committed_at::<C>(&commitment, me)? {
         return Err(cheat(FailedCheck::SecretShare));
     }
     Ok((commitment, term))

@@ -51,6 +51,6 @@ fn s_3_11_no_member_can_choose_its_seed_afterwards_or_leave_it_out() {
     assert_eq!(opened_with(|_| {}), None);
     assert_eq!(opened_with(|openings| openings.get_mut(&party(3)).unwrap()[0] ^= 1), blamed);
     assert_eq!(opened_with(|openings| _ = openings.insert(party(3), openings[&party(1)])), blamed);
-    let missing = Some(Fault::Caller { what: Misuse::NotAllOfS });
+    let missing = Some(Fault::Caller { what: Misuse::MissingSigner });
     assert_eq!(opened_with(|openings| _ = openings.remove(&party(3))), missing);
 }

@@ -138,7 +138,7 @@ fn combining_requires_well_formed_partials_from_exactly_the_signer_set() {
     let input = input(b"m", "m");
     let signers = key.signers(&[1, 2]);
     let all = partials(&key, &input);
-    let not_all = Err(Fault::Caller { what: Misuse::NotAllOfS });
+    let not_all = Err(Fault::Caller { what: Misuse::MissingSigner });
     let only = BTreeMap::from([(party(1), all[&party(1)].clone())]);
     assert_eq!(combine(&only, &key.record, &signers, &input), not_all);
     let mut more = all.clone();

@@ -3,12 +3,13 @@
 //! Three formats are accepted: the Solidity compiler's output, the `abi` member of a Hardhat or Foundry artifact, and a
 //! list of signatures (the human-readable ABI of ethers).
 //!
-//! Read-only functions are skipped. So are standard token functions such as ERC-20's `transfer`, because the nodes decode them without an ABI.
+//! Read-only functions are skipped. So are standard token functions such as ERC-20's `transfer`, because the nodes
+//! decode them without an ABI.
 
 mod kind;
 mod signatures;
 
-pub(crate) use kind::{Kind, Value, record_schema};
+pub(crate) use kind::{ArgType, Value, record_schema};
 
 use super::parse::{self, valid_name};
 use crate::error::{BundleError, Problem, SourceLocation};
@@ -38,7 +39,7 @@ pub(crate) struct Function {
     pub(crate) name: String,
     /// The name that is unique within the contract. It includes the parameter types if the function is overloaded.
     pub(crate) unique_name: String,
-    pub(crate) args: Vec<(String, Kind)>,
+    pub(crate) args: Vec<(String, ArgType)>,
     /// The function definition that alloy uses for encoding and decoding.
     codec: alloy_json_abi::Function,
 }

@@ -43,9 +43,9 @@ impl AccountIndex {
             let edition_error = |(_, field)| Err(error(files, POLICY, field, Problem::FieldNeedsEditionTwo { field }));
             return used_field.map_or(Ok(index), edition_error);
         }
-        let literals = rules.list().iter().flat_map(|rule| fields(&rule.ast, "Value"));
+        let literals = rules.list().iter().flat_map(|rule| string_members(&rule.ast, "Value"));
         index.banks = literals.filter(|text| Agent::bic(text).is_some()).map(str::to_owned).collect();
-        for given in rules.list().iter().flat_map(|rule| fields(&rule.ast, "id")) {
+        for given in rules.list().iter().flat_map(|rule| string_members(&rule.ast, "id")) {
             let Some(account) = Account::parse(given) else { continue };
             let canonical = account.canonical();
             if canonical != account && account.clearing_error().is_none() {
@@ -97,7 +97,8 @@ impl AccountIndex {
         std::iter::once(account).filter(|_| !is_replaced).chain(others).collect()
     }
 
-    /// Returns every identifier of an account's bank: those from the payment file, and each BIC in the rules that matches the bank code in the account's IBAN.
+    /// Returns every identifier of an account's bank: those from the payment file, and each BIC in the rules that
+    /// matches the bank code in the account's IBAN.
     pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
         let by_letters = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
         account.banks(given).into_iter().chain(by_letters).collect()
@@ -133,13 +134,13 @@ fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
 }
 
 /// The texts of all fields of this name in a rule, given as Cedar's JSON.
-fn fields<'a>(rule: &'a Value, name: &str) -> Vec<&'a str> {
+fn string_members<'a>(rule: &'a Value, name: &str) -> Vec<&'a str> {
     match rule {
         Value::Object(all) => {
-            let own = all.get(name).and_then(Value::as_str);
-            own.into_iter().chain(all.values().flat_map(|value| fields(value, name))).collect()
+            let direct = all.get(name).and_then(Value::as_str);
+            direct.into_iter().chain(all.values().flat_map(|value| string_members(value, name))).collect()
         }
-        Value::Array(items) => items.iter().flat_map(|value| fields(value, name)).collect(),
+        Value::Array(items) => items.iter().flat_map(|value| string_members(value, name)).collect(),
         _ => Vec::new(),
     }
 }

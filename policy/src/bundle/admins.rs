@@ -13,7 +13,8 @@ const ADMINS_MAX: usize = 16;
 /// The admins who can sign the next bundle, and the number of signatures required.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admins {
-    /// Maps the text form of each public key to the admin's name and the parsed key. An admin with several keys still counts as one signer of a bundle.
+    /// Maps the text form of each public key to the admin's name and the parsed key. An admin with several keys still
+    /// counts as one signer of a bundle.
     keys: BTreeMap<String, (String, ApproverKey)>,
     /// The admins who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
     keyless: BTreeMap<String, BundleError>,

@@ -125,20 +125,22 @@ impl Assets {
         self.0.get(&(chain.to_owned(), asset.clone()))
     }
 
-    /// Looks up an asset and interprets an amount of it. ERC-20 and ERC-721 share function signatures, so if `assets.toml` lists the contract as an NFT collection, the amount of such a call is read as an NFT's ID. Returns `None` if the asset is not listed, or if an NFT operation names a contract that is listed as fungible.
+    /// Looks up an asset and interprets an amount of it. ERC-20 and ERC-721 share function signatures, so if
+    /// `assets.toml` lists the contract as an NFT collection, the amount of such a call is read as an NFT's ID. Returns
+    /// `None` if the asset is not listed, or if an NFT operation names a contract that is listed as fungible.
     pub(crate) fn resolve(&self, chain: &str, asset: &AssetRef, amount: Amount) -> Option<AssetAmount<'_>> {
-        let known = match asset {
+        let listed = match asset {
             AssetRef::Native => self.find(chain, asset)?,
             other => self.find(chain, &AssetRef::Contract(other.contract()?.to_owned()))?,
         };
-        let (amount, item) = match (asset, known.is_nft) {
+        let (amount, item) = match (asset, listed.is_nft) {
             (AssetRef::Native | AssetRef::Contract(_), false) => (amount, String::new()),
             (AssetRef::Contract(_), true) => (Amount::from(1), amount.to_string()),
             (AssetRef::Item { id, .. }, true) => (amount, id.to_string()),
             (AssetRef::Collection(_), true) => (amount, String::new()),
             (AssetRef::Item { .. } | AssetRef::Collection(_), false) | (AssetRef::Native, true) => return None,
         };
-        Some(AssetAmount { asset: known, amount, item })
+        Some(AssetAmount { asset: listed, amount, item })
     }
 
     /// Returns the asset and amount of an allowance. An unlimited allowance has the amount `Amount::MAX`.
@@ -157,13 +159,15 @@ impl Assets {
         self.0.values().any(|a| a.symbol == symbol)
     }
 
-    /// The decimals in which contracts of a chain count the asset of that symbol. If a native coin also has an ERC-20 interface (`also`), returns the decimals of that contract.
+    /// The decimals in which contracts of a chain count the asset of that symbol. If a native coin also has an ERC-20
+    /// interface (`also`), returns the decimals of that contract.
     pub(crate) fn contract_decimals(&self, chain: &str, symbol: &str) -> Option<u8> {
         let on_chain = self.0.iter().filter(|((c, _), a)| c == chain && a.symbol == symbol);
         on_chain.max_by_key(|((_, asset), _)| *asset != AssetRef::Native).map(|(_, asset)| asset.decimals)
     }
 
-    /// The asset of that symbol on a chain, and its decimals. If the symbol names both a native coin and its ERC-20 interface, returns the native coin.
+    /// The asset of that symbol on a chain, and its decimals. If the symbol names both a native coin and its ERC-20
+    /// interface, returns the native coin.
     pub(crate) fn by_symbol(&self, chain: &str, symbol: &str) -> Option<(AssetRef, u8)> {
         let ((_, asset), found) = self.0.iter().find(|((c, _), a)| c == chain && a.symbol == symbol)?;
         Some((asset.clone(), found.decimals))

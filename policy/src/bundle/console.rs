@@ -132,8 +132,8 @@ impl PasskeyHolders<'_> {
     ) -> Result<EnrolledPasskey, BundleError> {
         let name = row.person.get_ref();
         let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
-        let person = ApproverName::parse(name).ok().filter(|person| self.groups.approver(person).is_some());
-        let person = person.ok_or_else(|| {
+        let approver = ApproverName::parse(name).ok().filter(|approver| self.groups.approver(approver).is_some());
+        let approver = approver.ok_or_else(|| {
             unknown("approver", "approvers are defined in groups.toml; an entry may have `keys = []`")
         })?;
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
@@ -144,7 +144,7 @@ impl PasskeyHolders<'_> {
                 CredentialKey::from_spki(&bytes(text)?)
             })?,
             synced: *row.synced.get_ref(),
-            party: party.clone(),
+            relying_party: party.clone(),
         };
         let label = source.value(&row.label, "label", "one line of at most 64 characters", label)?;
         let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);
@@ -153,20 +153,21 @@ impl PasskeyHolders<'_> {
                 return Err(source.error(at, Problem::Duplicate { what, value }));
             }
         }
-        if let Some(group) = self.groups.device_bound_group_of(&person).filter(|_| passkey.synced) {
+        if let Some(group) = self.groups.device_bound_group_of(&approver).filter(|_| passkey.synced) {
             return Err(source.error(&row.synced, Problem::SyncedPasskey { person: name.clone(), group: group.into() }));
         }
         if row.admin && !self.admins.enrol(name, &passkey) {
             return Err(unknown("admin", "admins are defined in roster.toml; an entry may have `keys = []`"));
         }
-        if self.groups.enrol(&person, &passkey) > PASSKEYS_MAX {
+        if self.groups.enrol(&approver, &passkey) > PASSKEYS_MAX {
             let problem = Problem::TooLarge { what: "the number of a user's passkeys", limit: PASSKEYS_MAX };
             return Err(source.error(&row.person, problem));
         }
-        let operates = |client: &_| self.groups.approver(&person).is_some_and(|person| person.clients.contains(client));
+        let operates =
+            |client: &_| self.groups.approver(&approver).is_some_and(|approver| approver.clients.contains(client));
         let clients = self.roster.clients.iter_mut().filter(|client| operates(&client.id));
         clients.for_each(|client| client.operators.push(passkey.clone()));
-        Ok(EnrolledPasskey { user: person, admin: row.admin, label, passkey })
+        Ok(EnrolledPasskey { user: approver, admin: row.admin, label, passkey })
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
     let roster::RosterFile { mut roster, groups: client_groups, mut admins, keys } =
         roster::load(ROSTER, parse::text(files, ROSTER)?)?;
     let header = header(settings, &roster.cluster, signed)?;
-    let sources = match files.contains_key(SOURCES) {
+    let providers = match files.contains_key(SOURCES) {
         true => risk_providers::load(SOURCES, parse::text(files, SOURCES)?, &keys, &warnings)?,
         false => RiskProviders::new(),
     };
@@ -42,7 +42,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
     let console = files.contains_key(CONSOLE).then(|| Console::load(parse::text(files, CONSOLE)?, holders, &warnings));
     let console = console.transpose()?;
     admins.check_keys().and(groups.check_keys())?;
-    let vocabulary = Vocabulary::new(&contracts, &sources).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
+    let vocabulary = Vocabulary::new(&contracts, &providers).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
     let limits: Vec<Limit> = match files.contains_key(LIMITS) {
         true => {
             let definitions = limits::Definitions {
@@ -63,7 +63,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         lists: &lists,
         assets: &assets,
         contracts: &contracts,
-        risk_providers: &sources,
+        risk_providers: &providers,
         approvers: &groups,
         keys: KeyNames::default().with(limits.iter().filter_map(|limit| limit.scope.key.as_deref())),
         warnings: &warnings,
@@ -93,7 +93,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         assets,
         contracts,
         networks,
-        risk_providers: sources,
+        risk_providers: providers,
         groups,
         console,
         limits,

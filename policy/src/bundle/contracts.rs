@@ -1,6 +1,6 @@
 //! `contracts.toml`: which contracts have which ABI, and which of their arguments are amounts of which asset.
 
-use super::abi::{Abi, Abis, Function, Kind, Value, record_schema};
+use super::abi::{Abi, Abis, ArgType, Function, Value, record_schema};
 use super::address;
 use super::assets::Assets;
 use super::parse::{self, NAME_FORM, Source, valid_name};
@@ -156,7 +156,7 @@ impl Contracts {
     }
 
     /// The kind of the argument at that path, for each function that has one.
-    pub(crate) fn arguments(&self, path: &[&str]) -> Vec<&Kind> {
+    pub(crate) fn arguments(&self, path: &[&str]) -> Vec<&ArgType> {
         let functions = self.0.values().flat_map(|contract| contract.abi.functions());
         functions.filter_map(|function| kind_at(&function.args, path)).collect()
     }
@@ -215,21 +215,21 @@ fn read(
         let form =
             "an amount is written FUNCTION.ARGUMENT, with the names from the ABI, and must be an unsigned integer";
         let kind = argument(&mut abi, path.get_ref()).ok_or_else(|| unknown(path, "amount", form))?;
-        *kind = Kind::Units { symbol: symbol.get_ref().clone(), decimals };
+        *kind = ArgType::Units { symbol: symbol.get_ref().clone(), decimals };
     }
     Ok(((chain, address), Contract { name, abi }))
 }
 
-fn kind_at<'a>(fields: &'a [(String, Kind)], path: &[&str]) -> Option<&'a Kind> {
+fn kind_at<'a>(fields: &'a [(String, ArgType)], path: &[&str]) -> Option<&'a ArgType> {
     let (name, rest) = path.split_first()?;
     match fields.iter().find(|(field, _)| field == name)? {
-        (_, Kind::Record(inner)) if !rest.is_empty() => kind_at(inner, rest),
+        (_, ArgType::Record(inner)) if !rest.is_empty() => kind_at(inner, rest),
         (_, kind) => rest.is_empty().then_some(kind),
     }
 }
 
 /// Finds the unsigned integer argument at this path, which may lead into tuples.
-fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut Kind> {
+fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut ArgType> {
     let (unique_name, path) = path.split_once('.')?;
     let function = abi.0.values_mut().flatten().find(|function| function.unique_name == unique_name)?;
     let (mut fields, mut names) = (&mut function.args, path.split('.').peekable());
@@ -237,8 +237,8 @@ fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut Kind> {
         let name = names.next()?;
         let (_, kind) = fields.iter_mut().find(|(field, _)| field == name)?;
         match (kind, names.peek()) {
-            (Kind::Record(inner), Some(_)) => fields = inner,
-            (kind @ (Kind::Long { signed: false } | Kind::Digits { signed: false }), None) => return Some(kind),
+            (ArgType::Record(inner), Some(_)) => fields = inner,
+            (kind @ (ArgType::Long { signed: false } | ArgType::Digits { signed: false }), None) => return Some(kind),
             _ => return None,
         }
     }

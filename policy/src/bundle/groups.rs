@@ -87,13 +87,13 @@ impl Groups {
         let mut loaded = Self::default();
         for row in &rows.person {
             let name = source.value(&row.name, "approver", NAME_FORM, |s| ApproverName::parse(s).ok())?;
-            let person = person(&source, row, roster, &mut used_keys)?;
-            if person.keys.is_empty() {
+            let approver = person(&source, row, roster, &mut used_keys)?;
+            if approver.keys.is_empty() {
                 loaded
                     .keyless
                     .insert(name.clone(), source.error(&row.keys, Problem::NoKeys { name: name.to_string() }));
             }
-            if loaded.approvers.insert(name.clone(), person).is_some() {
+            if loaded.approvers.insert(name.clone(), approver).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "approver", value: name.to_string() }));
             }
         }
@@ -117,9 +117,9 @@ impl Groups {
     /// Adds a passkey to an approver, and returns the approver's new number of passkeys.
     pub(super) fn enrol(&mut self, name: &ApproverName, passkey: &Passkey) -> usize {
         self.keyless.remove(name);
-        self.approvers.get_mut(name).map_or(0, |person| {
-            person.passkeys.push(passkey.clone());
-            person.passkeys.len()
+        self.approvers.get_mut(name).map_or(0, |approver| {
+            approver.passkeys.push(passkey.clone());
+            approver.passkeys.len()
         })
     }
 
@@ -129,13 +129,13 @@ impl Groups {
     }
 
     /// The groups that an approver belongs to.
-    pub(crate) fn groups_of(&self, person: &ApproverName) -> BTreeSet<String> {
-        self.groups.iter().filter(|(_, persons)| persons.contains(person)).map(|(name, _)| name.clone()).collect()
+    pub(crate) fn groups_of(&self, approver: &ApproverName) -> BTreeSet<String> {
+        self.groups.iter().filter(|(_, members)| members.contains(approver)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns one of the approver's groups that forbids synced passkeys.
-    pub(super) fn device_bound_group_of(&self, person: &ApproverName) -> Option<&str> {
-        let has = |group: &&String| self.group(group).is_some_and(|persons| persons.contains(person));
+    pub(super) fn device_bound_group_of(&self, approver: &ApproverName) -> Option<&str> {
+        let has = |group: &&String| self.group(group).is_some_and(|members| members.contains(approver));
         self.device_bound.iter().find(has).map(String::as_str)
     }
 
@@ -156,7 +156,7 @@ impl Groups {
 
     /// Name and size of each group.
     pub(crate) fn sizes(&self) -> BTreeMap<String, usize> {
-        self.groups.iter().map(|(name, persons)| (name.clone(), persons.len())).collect()
+        self.groups.iter().map(|(name, members)| (name.clone(), members.len())).collect()
     }
 
     fn members(&self, source: &Source<'_>, row: &GroupToml) -> Result<BTreeSet<ApproverName>, BundleError> {
@@ -165,9 +165,9 @@ impl Groups {
             let name = given.get_ref();
             let hint = "approvers are defined in groups.toml";
             let unknown = || Problem::UnknownName { what: "approver", name: name.clone(), known: hint };
-            let person = self.approvers.keys().find(|p| p.as_str() == name);
-            let person = person.ok_or_else(|| source.error(given, unknown()))?;
-            if !members.insert(person.clone()) {
+            let approver = self.approvers.keys().find(|p| p.as_str() == name);
+            let approver = approver.ok_or_else(|| source.error(given, unknown()))?;
+            if !members.insert(approver.clone()) {
                 return Err(source.error(given, Problem::Duplicate { what: "approver", value: name.clone() }));
             }
         }

@@ -90,7 +90,7 @@ impl BundleSettings {
 /// Reads the edition. Nodes that predate editions reject a bundle that names one, so an edition 1 bundle omits the key.
 fn edition(source: &Source<'_>, number: &toml::Spanned<u32>) -> Result<Edition, BundleError> {
     let given = *number.get_ref();
-    match Edition::of(given) {
+    match Edition::from_number(given) {
         None if given > Edition::NEWEST.number() => {
             Err(source.error(number, Problem::NewerEdition { edition: given, known: Edition::NEWEST }))
         }

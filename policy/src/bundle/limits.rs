@@ -36,7 +36,8 @@ const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 
 const ACTION_FORM: &str =
     "it must use a key or cards, like `sign` or `reveal`; only rules control who may create, change or freeze a key";
-const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", greater than zero (in ETH or EUR, for example, not wei or cents)";
+const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", greater than zero (in ETH or EUR, \
+     for example, not wei or cents)";
 const BY_FORM: &str = "`key`, `domain`, `client`, `asset`, `to` or `action`";
 
 /// A velocity limit. A scope field that is not set matches every value.

@@ -103,25 +103,30 @@ impl File<'_> {
             if start < data_start {
                 continue;
             }
-            let fields =
-                if allow_tables { fields(line, &|text| self.read(text).is_some()) } else { Ok(single_field(line)) };
+            let fields = if allow_tables {
+                fields(line, &|text| self.parse_entry(text).is_some())
+            } else {
+                Ok(single_field(line))
+            };
             let fields = fields.map_err(|at| self.error(start + at, Problem::HashInName))?;
             let fields: Vec<Field<'_>> = fields.into_iter().map(|(at, field)| (start + at, field)).collect();
             if fields.is_empty() {
                 continue;
             }
-            let (entry, name) = self.entry(&fields)?;
+            let (entry, name) = self.entry_and_name(&fields)?;
             if let Some((byte, name)) = name {
-                self.name(names, &entry, byte, &name.replace("\"\"", "\""))?;
+                self.record_payee_name(names, &entry, byte, &name.replace("\"\"", "\""))?;
             }
             entries.insert(entry);
         }
         Ok(entries)
     }
 
-    /// Extracts the address or account from a line's fields, and the payee name if present. They may be in either order.
-    fn entry<'a>(&self, fields: &[Field<'a>]) -> Result<(ListEntry, Option<Field<'a>>), BundleError> {
-        let found = fields.iter().enumerate().find_map(|(at, (byte, text))| Some((at, *byte, *text, self.read(text)?)));
+    /// Extracts the address or account from a line's fields, and the payee name if present. They may be in either
+    /// order.
+    fn entry_and_name<'a>(&self, fields: &[Field<'a>]) -> Result<(ListEntry, Option<Field<'a>>), BundleError> {
+        let found =
+            fields.iter().enumerate().find_map(|(at, (byte, text))| Some((at, *byte, *text, self.parse_entry(text)?)));
         let Some((at, byte, given, entry)) = found else { return Err(self.invalid_entry_error(fields)) };
         if has_bad_checksum(given) {
             self.warnings.error_or_warn(self.error(byte, Problem::Checksum { given: given.into() }))?;
@@ -165,13 +170,19 @@ impl File<'_> {
         self.error(byte, problem)
     }
 
-    fn read(&self, text: &str) -> Option<ListEntry> {
+    fn parse_entry(&self, text: &str) -> Option<ListEntry> {
         let grouped = || iban(text).filter(|_| self.warnings.edition() >= Edition::Two);
         let account = || Account::parse(text).or_else(grouped).map(ListEntry::Account);
         address_in(self.warnings.edition(), text).map(ListEntry::Address).or_else(account)
     }
 
-    fn name(&self, names: &mut PayeeNames, entry: &ListEntry, byte: usize, name: &str) -> Result<(), BundleError> {
+    fn record_payee_name(
+        &self,
+        names: &mut PayeeNames,
+        entry: &ListEntry,
+        byte: usize,
+        name: &str,
+    ) -> Result<(), BundleError> {
         // `;` ends a line in the text that approvers see.
         let is_visible = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
         if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(is_visible) {

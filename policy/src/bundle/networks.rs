@@ -1,5 +1,6 @@
-//! `networks.toml`: binds a key to one blockchain network, and sets its fee caps and trusted third-party accounts there. A key that the file does not name
-//! signs for the main networks of Bitcoin and Solana, and for any EVM chain, whose transactions name their chain.
+//! `networks.toml`: binds a key to one blockchain network, and sets its fee caps and trusted third-party accounts
+//! there. A key that the file does not name signs for the main networks of Bitcoin and Solana, and for any EVM chain,
+//! whose transactions name their chain.
 
 use super::address::solana_address;
 use super::assets::Assets;
@@ -32,7 +33,8 @@ pub(crate) struct KeyNetwork {
     pub(crate) max_fee_rate: Option<u64>,
     /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
-    /// The program-derived addresses that may receive SPL tokens although they have no private key, such as the vault of a multisig program.
+    /// The program-derived addresses that may receive SPL tokens although they have no private key, such as the vault
+    /// of a multisig program.
     pub(crate) program_owners: BTreeSet<String>,
 }
 
@@ -123,13 +125,13 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
     let read = |text: &str| ExactNetwork::parse(text).map(|network| network.chain().to_owned()).or_else(|| evm(text));
     let chain = source.value(&row.network, "network", NETWORK_FORM, read)?;
     let main = ExactNetwork::of_chain(&chain).map(ExactNetwork::main);
-    let unused = [
+    let inapplicable = [
         ("max_fee", row.max_fee.is_some() && main.is_none()),
         ("max_fee_rate", row.max_fee_rate.is_some() && main != Some(ExactNetwork::Bitcoin)),
         ("sponsors", !row.sponsors.is_empty() && main != Some(ExactNetwork::Solana)),
         ("program_owners", !row.program_owners.is_empty() && main != Some(ExactNetwork::Solana)),
     ];
-    if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
+    if let Some((field, _)) = inapplicable.into_iter().find(|(_, is_inapplicable)| *is_inapplicable) {
         let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and \
              `program_owners` to Solana";
         return Err(

@@ -71,7 +71,8 @@ impl Source<'_> {
         BundleError::at(self.file, self.text, value.span().start, problem)
     }
 
-    /// Parses the value with `read`, or returns an error that names the kind of value (`what`) and its expected format (`want`).
+    /// Parses the value with `read`, or returns an error that names the kind of value (`what`) and its expected format
+    /// (`want`).
     pub(crate) fn value<T>(
         &self,
         given: &Spanned<String>,

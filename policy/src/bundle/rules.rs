@@ -110,17 +110,17 @@ impl File<'_> {
     }
 
     /// Cedar's error about text that starts at `base`.
-    fn cedar(&self, base: usize, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
+    fn cedar_error(&self, base: usize, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
         let byte = e.source_locations.first().map_or(0, |label| normalized.original(label.loc.start));
         self.error(base + byte, Problem::Cedar { message: e.message.clone(), help: e.help.clone() })
     }
 
     /// Converts a Cedar syntax error. The usual cause is an invisible character, in which case the error says so.
-    fn syntax(&self, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
+    fn syntax_error(&self, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
         let byte = e.source_locations.first().map_or(0, |label| normalized.original(label.loc.start));
         match confusable_in_line(self.text, byte, "//") {
             Some((byte, character)) => self.error(byte, Problem::ConfusableCharacter { character }),
-            None => self.cedar(0, normalized, e),
+            None => self.cedar_error(0, normalized, e),
         }
     }
 }
@@ -147,22 +147,24 @@ impl Rules {
         let rule_tokens = source::rules(&tokens);
         check_sizes(&file, &rule_tokens)?;
         check_syntax(&file, &tokens, rule_tokens.len())?;
-        let drafts =
-            rule_tokens.into_iter().map(|p| draft(&file, definitions.approvers, p)).collect::<Result<Vec<_>, _>>()?;
+        let parsed_rules = rule_tokens
+            .into_iter()
+            .map(|p| parse_rule(&file, definitions.approvers, p))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut ids = BTreeSet::new();
         let mut policies = PolicySet::new();
-        for d in &drafts {
+        for d in &parsed_rules {
             let duplicate = || Problem::Duplicate { what: "rule", value: d.id.clone() };
             if !ids.insert(&d.id) {
                 return Err(file.error(source::annotation(d.tokens, "id").unwrap_or(d.start), duplicate()));
             }
             policies.add(d.policy.clone()).map_err(|_| file.error(d.start, duplicate()))?;
         }
-        validate(&file, schema, &policies, &drafts)?;
-        check_references(&file, definitions, &drafts)?;
+        validate(&file, schema, &policies, &parsed_rules)?;
+        check_references(&file, definitions, &parsed_rules)?;
         let mut rules = Self::default();
-        for d in &drafts {
-            let rule = rules.rule(text, d).map_err(|problem| file.error(d.start, problem))?;
+        for d in &parsed_rules {
+            let rule = rules.build_rule(text, d).map_err(|problem| file.error(d.start, problem))?;
             rules.literals.add(&rule.ast);
             rules.list.push(rule);
         }
@@ -252,25 +254,25 @@ impl Rules {
         misses.into_iter().map(|(_, miss)| miss).collect()
     }
 
-    fn rule(&mut self, file: &str, draft: &ParsedRule<'_>) -> Result<Rule, Problem> {
-        let effect = match draft.policy.effect() {
+    fn build_rule(&mut self, file: &str, parsed: &ParsedRule<'_>) -> Result<Rule, Problem> {
+        let effect = match parsed.policy.effect() {
             cedar_policy::Effect::Permit => Effect::Permit,
             cedar_policy::Effect::Forbid => Effect::Forbid,
         };
-        let mut ast = draft.policy.to_json().map_err(|_| Problem::Internal { what: "rule as JSON" })?;
+        let mut ast = parsed.policy.to_json().map_err(|_| Problem::Internal { what: "rule as JSON" })?;
         if let Some(fields) = ast.as_object_mut() {
             fields.remove("annotations");
         }
-        let conditions = source::conditions(draft.tokens).into_iter().map(|c| self.conditions.add(c));
+        let conditions = source::conditions(parsed.tokens).into_iter().map(|c| self.conditions.add(c));
         Ok(Rule {
-            id: draft.id.clone(),
+            id: parsed.id.clone(),
             effect,
-            approvals: draft.approvals.clone(),
-            description: draft.policy.annotation("description").unwrap_or_default().into(),
-            text: source::span(file, draft.tokens).to_owned(),
+            approvals: parsed.approvals.clone(),
+            description: parsed.policy.annotation("description").unwrap_or_default().into(),
+            text: source::span(file, parsed.tokens).to_owned(),
             ast,
             conditions: conditions.collect::<Result<_, _>>()?,
-            scope: self.scopes.add(&draft.policy)?,
+            scope: self.scopes.add(&parsed.policy)?,
         })
     }
 }
@@ -344,7 +346,8 @@ fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], rule_count: usize) -> Res
         return Err(file.error(number.start, problem));
     }
     let normalized = NormalizedText::new(file.text);
-    let set = PolicySet::from_str(&normalized.text).map_err(|e| file.syntax(&normalized, &DetailedError::from(&e)))?;
+    let set =
+        PolicySet::from_str(&normalized.text).map_err(|e| file.syntax_error(&normalized, &DetailedError::from(&e)))?;
     if set.num_of_templates() > 0 {
         let slot = tokens.iter().find(|t| t.text == "?").map_or(0, |t| t.start);
         return Err(file.error(slot, Problem::Template));
@@ -355,11 +358,11 @@ fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], rule_count: usize) -> Res
     Ok(())
 }
 
-fn draft<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Result<ParsedRule<'a>, BundleError> {
+fn parse_rule<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Result<ParsedRule<'a>, BundleError> {
     let start = tokens.first().map_or(0, |t| t.start);
     let normalized = NormalizedText::new(source::span(file.text, tokens));
-    let policy =
-        Policy::parse(None, &normalized.text).map_err(|e| file.cedar(start, &normalized, &DetailedError::from(&e)))?;
+    let policy = Policy::parse(None, &normalized.text)
+        .map_err(|e| file.cedar_error(start, &normalized, &DetailedError::from(&e)))?;
     for (name, _) in policy.annotations() {
         if !matches!(name, "id" | "description" | "approvals") {
             let at = source::annotation(tokens, name).unwrap_or(start);
@@ -408,7 +411,12 @@ fn unapprovable_action(policy: &Policy) -> Option<String> {
 }
 
 /// Strict validation. A warning is an error here: a rule that can never match does not do what its author meant.
-fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
+fn validate(
+    file: &File<'_>,
+    schema: &Schema,
+    set: &PolicySet,
+    parsed_rules: &[ParsedRule<'_>],
+) -> Result<(), BundleError> {
     let result = Validator::new(schema.clone()).validate(set, ValidationMode::Strict);
     let mut invalid: BTreeSet<_> = result.validation_errors().map(|e| e.policy_id()).collect();
     invalid.retain(|id| !set.policy(id).is_some_and(|rule| later_actions::is_valid_for_other_actions(rule, schema)));
@@ -416,10 +424,10 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedR
     let errors = errors.map(|e| (e.policy_id(), DetailedError::from(e)));
     let warnings = result.validation_warnings().map(|w| (w.policy_id(), DetailedError::from(w)));
     let found = errors.chain(warnings).filter_map(|(id, e)| {
-        let position = drafts.iter().position(|d| PolicyId::new(&d.id) == *id)?;
-        let draft = drafts.get(position)?;
+        let position = parsed_rules.iter().position(|d| PolicyId::new(&d.id) == *id)?;
+        let parsed = parsed_rules.get(position)?;
         let breadth = e.source_locations.first().map_or(usize::MAX, |l| l.loc.end.saturating_sub(l.loc.start));
-        Some(((position, breadth), file.cedar(draft.start, &draft.normalized, &e)))
+        Some(((position, breadth), file.cedar_error(parsed.start, &parsed.normalized, &e)))
     });
     // Report the first invalid rule, and its most precisely located error, so that the result is deterministic.
     let first = found.min_by_key(|(order, e)| (*order, e.location.map(|p| (p.line, p.column))));
@@ -433,17 +441,17 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedR
 fn check_references(
     file: &File<'_>,
     definitions: &Definitions<'_>,
-    drafts: &[ParsedRule<'_>],
+    parsed_rules: &[ParsedRule<'_>],
 ) -> Result<(), BundleError> {
-    let json = |draft: &ParsedRule<'_>| {
-        draft.policy.to_json().map_err(|_| file.error(draft.start, Problem::Internal { what: "rule as JSON" }))
+    let json = |parsed: &ParsedRule<'_>| {
+        parsed.policy.to_json().map_err(|_| file.error(parsed.start, Problem::Internal { what: "rule as JSON" }))
     };
-    let rules = drafts.iter().map(json).collect::<Result<Vec<_>, _>>()?;
+    let rules = parsed_rules.iter().map(json).collect::<Result<Vec<_>, _>>()?;
     let named = rules.iter().flat_map(|rule| references::entity_ids("Key", rule));
     let definitions = Definitions { keys: definitions.keys.with(named), ..*definitions };
-    for (draft, rule) in drafts.iter().zip(&rules) {
+    for (parsed, rule) in parsed_rules.iter().zip(&rules) {
         for finding in references::findings(rule, &definitions) {
-            let at = source::literal(draft.tokens, &finding.literal).unwrap_or(draft.start);
+            let at = source::literal(parsed.tokens, &finding.literal).unwrap_or(parsed.start);
             // An invisible or lookalike character makes an unknown name look like a known one, so report the character.
             let confusable = confusable_character(&finding.literal).filter(|_| finding.error_since.is_some());
             let error = file.error(

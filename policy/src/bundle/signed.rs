@@ -143,7 +143,7 @@ impl SignedBundle {
             Trust::Pinned(digest) => {
                 self.check_digest(digest)?;
                 let bundle = self.load()?;
-                check_quorum(self, bundle.admins())?;
+                check_admin_signatures(self, bundle.admins())?;
                 bundle.check_time(now)?;
                 Ok(bundle)
             }
@@ -161,7 +161,7 @@ impl SignedBundle {
     }
 
     fn verify_successor(&self, previous: &Bundle) -> Result<Bundle, BundleVerifyError> {
-        check_quorum(self, previous.admins())?;
+        check_admin_signatures(self, previous.admins())?;
         check_successor(&self.header, self.digest(), previous)?;
         self.load()
     }
@@ -203,7 +203,8 @@ impl From<BundleError> for BundleVerifyError {
     }
 }
 
-/// Decodes the envelope's payload, and requires its canonical encoding. An unknown format number gives a distinct error.
+/// Decodes the envelope's payload, and requires its canonical encoding. An unknown format number gives a distinct
+/// error.
 fn body(payload: &[u8]) -> Result<BundleBody, BundleVerifyError> {
     let body = BundleBody::decode(payload).map_err(|_| BundleVerifyError::NotCanonical)?;
     if body.format != FORMAT {
@@ -245,7 +246,7 @@ fn check_validity(header: &Header) -> Result<(), BundleVerifyError> {
     }
 }
 
-fn check_quorum(signed: &SignedBundle, admins: &Admins) -> Result<(), BundleVerifyError> {
+fn check_admin_signatures(signed: &SignedBundle, admins: &Admins) -> Result<(), BundleVerifyError> {
     let have = signed.signers(admins)?.len();
     match admins.needed() {
         Some(need) if have >= need => Ok(()),

@@ -24,7 +24,8 @@ const FIRST_NON_SIGNING_ACTION: &str = "action \"create_key\"";
 /// The field that every context has.
 const NOW: &str = "now: Now";
 
-/// The built-in values of the `method` field in rules: contract function names and EIP-712 type names. A plain payment in the native coin also has the method `transfer`. Native coins attached to a contract call have that call's method.
+/// The built-in values of the `method` field in rules: contract function names and EIP-712 type names. A plain payment
+/// in the native coin also has the method `transfer`. Native coins attached to a contract call have that call's method.
 pub(crate) const METHODS: &[&str] = &[
     "transfer",
     CANCEL_NONCE,

@@ -1,4 +1,5 @@
-//! Parses a bundle's test cases (`tests/*.case.toml`) strictly, because a partly understood case could pass for the wrong reason.
+//! Parses a bundle's test cases (`tests/*.case.toml`) strictly, because a partly understood case could pass for the
+//! wrong reason.
 
 mod attestations;
 mod evm;
@@ -257,10 +258,11 @@ impl Reader<'_> {
         if let Some(spec) = &row.create_key {
             actions.push(CaseAction::CreateKey(self.key_shape(spec)?));
         }
-        for (end, key) in [(KeyRetirement::Retire, &row.retire_key), (KeyRetirement::Destroy, &row.destroy_key)] {
+        for (retirement, key) in [(KeyRetirement::Retire, &row.retire_key), (KeyRetirement::Destroy, &row.destroy_key)]
+        {
             if let Some(key) = key {
                 let facts = KeyFacts { shape: self.key_shape(key)?, public_key: Vec::new(), evm_address: None };
-                actions.push(CaseAction::RetireKey(end, facts));
+                actions.push(CaseAction::RetireKey(retirement, facts));
             }
         }
         for (action, row) in ShareChange::ACTIONS.into_iter().zip([&row.refresh_key, &row.repair_key, &row.reshare_key])
@@ -329,7 +331,14 @@ impl Reader<'_> {
             (Backing::Threshold, Some(t), Some(n), None) => {
                 let threshold = Threshold::new(*t.get_ref(), *n.get_ref()).map_err(|_| {
                     let given = format!("{} of {}", t.get_ref(), n.get_ref());
-                    self.source.error(t, Problem::Value { what: "threshold", given, want: "t of n with 2t > n, so that signing needs a majority" })
+                    self.source.error(
+                        t,
+                        Problem::Value {
+                            what: "threshold",
+                            given,
+                            want: "t of n with 2t > n, so that signing needs a majority",
+                        },
+                    )
                 })?;
                 let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| Scheme::parse(s).ok())?;
                 Ok(KeyShape::Threshold(KeySpec { scheme, threshold, purpose }))

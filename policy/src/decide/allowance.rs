@@ -1,7 +1,7 @@
 //! Evaluates the policy for allowances, which let others move value, and for EIP-712 typed data.
 
 use super::exact::ExactFields;
-use super::{Decision, Denial, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
+use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{
@@ -29,7 +29,7 @@ impl Evaluator<'_> {
             let unknown = unknown_asset(&tx.chain, &AssetRef::Native, &allowance.spender);
             return self.unknown_asset_allowance(grant(decimal_max()), allowance, &unknown);
         };
-        match in_units("fee", &tx.fee_max, native) {
+        match asset_decimal("fee", &tx.fee_max, native) {
             Ok(fee) => self.allowance(grant(fee), allowance),
             Err(too_large) => deny_with_error(too_large),
         }
@@ -83,7 +83,7 @@ impl Evaluator<'_> {
         };
         let (amount, unlimited) = match allowance.cap {
             AllowanceCap::Unlimited => (decimal_max(), true),
-            AllowanceCap::UpTo(_) => match in_units("amount", &resolved.amount, resolved.asset) {
+            AllowanceCap::UpTo(_) => match asset_decimal("amount", &resolved.amount, resolved.asset) {
                 Ok(amount) => (amount, false),
                 Err(too_large) => return deny_with_error(too_large),
             },
@@ -94,7 +94,9 @@ impl Evaluator<'_> {
         )
     }
 
-    /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, so it needs a `sign_opaque` permit, but a forbid for `sign_allowance` also applies. Its amount counts as unlimited, unless it is zero.
+    /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, so it needs a
+    /// `sign_opaque` permit, but a forbid for `sign_allowance` also applies. Its amount counts as unlimited, unless it
+    /// is zero.
     fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &OpaqueFacts) -> Decision {
         if self.bundle.edition() == Edition::One {
             return self.opaque(unknown);

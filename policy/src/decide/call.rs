@@ -1,6 +1,6 @@
 //! Evaluates the policy for calls to EVM contracts whose ABI is in the bundle.
 
-use super::{Decision, Evaluator, Fields, deny_with_error, in_units, pending, text, unknown_asset};
+use super::{Decision, Evaluator, Fields, asset_decimal, deny_with_error, pending, text, unknown_asset};
 use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
@@ -8,8 +8,8 @@ use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Amount, AssetRef, Movement, TransactionFacts};
 
 impl Evaluator<'_> {
-    /// Decides a contract call. The call is one action, and any native coin sent with it is evaluated as a transfer to the contract. Both must be
-    /// permitted.
+    /// Decides a contract call. The call is one action, and any native coin sent with it is evaluated as a transfer to
+    /// the contract. Both must be permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
         let Some(native) = self.native(call.chain) else {
             return self.opaque(&unknown_asset(call.chain, &AssetRef::Native, call.to));
@@ -21,7 +21,7 @@ impl Evaluator<'_> {
                 Err(too_large) => return deny_with_error(format!("argument {name}: {too_large}")),
             }
         }
-        let expressed = (in_units("amount", &call.value, native), in_units("fee", &call.fee_max, native));
+        let expressed = (asset_decimal("amount", &call.value, native), asset_decimal("fee", &call.fee_max, native));
         let (value, fee) = match expressed {
             (Ok(value), Ok(fee)) => (value, fee),
             (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
@@ -49,8 +49,8 @@ impl Evaluator<'_> {
             Value::Bool(b) => RestrictedExpression::new_bool(*b),
             Value::Long(n) => RestrictedExpression::new_long(*n),
             Value::Units { amount, symbol, decimals } => match decimal("amount", amount, symbol, *decimals) {
-                // Some contracts interpret the maximum `uint256` as "the whole balance" (Aave's `withdraw`, for one). Rules see it as an
-                // unlimited amount, so that a rule that bounds the argument does not permit it.
+                // Some contracts interpret the maximum `uint256` as "the whole balance" (Aave's `withdraw`, for one).
+                // Rules see it as an unlimited amount, so that a rule that bounds the argument does not permit it.
                 Err(_) if *amount == Amount::MAX => RestrictedExpression::new_decimal(DECIMAL_MAX),
                 other => other?,
             },

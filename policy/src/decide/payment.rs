@@ -96,10 +96,12 @@ impl Evaluator<'_> {
             && field_matches(&scope.client, self.client.as_str())
             && field_matches(&scope.action, "sign_payment")
             && field_matches(&scope.asset, payment.currency.code());
-        let paid = || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
-        let counted =
+        let matching_aliases =
+            || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
+        let may_split_bucket =
             || limit.by.contains(&GroupBy::To) && creditors.iter().any(|account| account.naming_hint().is_some());
-        in_scope && matches!(paid(), paid if paid > 0 && (paid < creditors.len() || counted()))
+        in_scope
+            && matches!(matching_aliases(), matching_aliases if matching_aliases > 0 && (matching_aliases < creditors.len() || may_split_bucket()))
     }
 }
 

@@ -34,7 +34,9 @@ impl Evaluator<'_> {
     }
 }
 
-/// Combines the decisions about the parts of a request. A part is one transfer, allowance, call or digest. If any part is denied, the request is denied. Otherwise the request is pending while any part lacks approvals. Otherwise it is permitted, by the rules of all parts, each named once. `None` if there are no parts.
+/// Combines the decisions about the parts of a request. A part is one transfer, allowance, call or digest. If any part
+/// is denied, the request is denied. Otherwise the request is pending while any part lacks approvals. Otherwise it is
+/// permitted, by the rules of all parts, each named once. `None` if there are no parts.
 pub(super) fn combine(decisions: impl Iterator<Item = Decision>) -> Option<Decision> {
     let (mut rules, mut needs) = (Vec::<String>::new(), Vec::<ApprovalRequirement>::new());
     for decision in decisions {

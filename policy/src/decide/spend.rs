@@ -1,7 +1,7 @@
 //! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
 
 use super::exact::ExactFields;
-use super::{Decision, Denial, Evaluator, deny_with_error, in_units, pending, unknown_asset};
+use super::{Decision, Denial, Evaluator, asset_decimal, deny_with_error, pending, unknown_asset};
 use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ExactNetwork, Reason};
@@ -19,7 +19,8 @@ const FEE_RATE_MAX: u64 = 1_000;
 const FEE_LAMPORTS: u64 = 10_000_000;
 
 impl Evaluator<'_> {
-    /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry may use every EVM chain, but only the main networks of Bitcoin and Solana.
+    /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry
+    /// may use every EVM chain, but only the main networks of Bitcoin and Solana.
     pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denial>> {
         let (key, requested) = (self.key, facts.chain());
         let key_chain = match (self.bundle.networks.get(key), ExactNetwork::of_chain(requested)) {
@@ -34,8 +35,8 @@ impl Evaluator<'_> {
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
-    /// Decides each payout (a payment to another party) separately, and all must be permitted. A transaction without payouts is evaluated once, with
-    /// a zero amount and no payee.
+    /// Decides each payout (a payment to another party) separately, and all must be permitted. A transaction without
+    /// payouts is evaluated once, with a zero amount and no payee.
     pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
         let defaults = KeyNetwork::default();
         let settings = self.bundle.networks.get(self.key).unwrap_or(&defaults);
@@ -93,7 +94,7 @@ impl Evaluator<'_> {
         };
         let Payout { asset, amount, to, .. } = payout.clone();
         let movement = Movement { asset, amount: u128::from(amount).into(), from: String::new(), to };
-        self.decide_movement(chain, payout.method, in_units("fee", &fee, native), &movement, &exact)
+        self.decide_movement(chain, payout.method, asset_decimal("fee", &fee, native), &movement, &exact)
     }
 
     fn check_payee(&self, spend: &SpendFacts, settings: &KeyNetwork, payout: &Payout) -> Result<(), Box<Denial>> {

@@ -55,7 +55,7 @@ fn changed(
     }
     if old_client.intent_key != *intent_key {
         let keys = (Some(old_client.intent_key.to_string()), Some(intent_key.to_string()));
-        all.push(change(Permissive, "the client's intent key has changed".into()).with(keys.0, keys.1));
+        all.push(change(Permissive, "the client's intent key has changed".into()).with_before_after(keys.0, keys.1));
     }
     let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
     // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.

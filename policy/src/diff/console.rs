@@ -1,4 +1,5 @@
-//! Compares `console.toml` in two bundles: console URLs, passkeys and views (grants of read access to user groups). Removals are restrictive, and additions are permissive.
+//! Compares `console.toml` in two bundles: console URLs, passkeys and views (grants of read access to user groups).
+//! Removals are restrictive, and additions are permissive.
 
 use super::{Change, Direction};
 use crate::bundle::{CONSOLE, Console, EnrolledPasskey, View};

@@ -1,7 +1,7 @@
 //! Compares the velocity limits of two bundles, and classifies each change as restrictive or permissive.
 
 use super::{Change, Direction};
-use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, span_words};
+use crate::bundle::{Bundle, Cap, GroupBy, LIMITS, Limit, format_duration};
 use tally_domain::ClientId;
 use tally_domain::facts::Amount;
 
@@ -12,15 +12,15 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let removed = old.limits.iter().filter(|limit| find(&new.limits, limit).is_none());
     let deleted = |limit: &Limit| {
         let remains = |client: &String| new.roster().clients.iter().any(|c| c.id.as_str() == client);
-        let only = limit.scope.client.as_ref().filter(|client| !remains(client));
-        let (direction, description) = match only {
+        let removed_client = limit.scope.client.as_ref().filter(|client| !remains(client));
+        let (direction, description) = match removed_client {
             Some(client) => (Restrictive, format!("a limit is removed with {client}, the only client it applied to")),
             None => (Permissive, "a limit is removed".into()),
         };
-        let only = only.and_then(|client| ClientId::parse(client).ok());
+        let removed_client = removed_client.and_then(|client| ClientId::parse(client).ok());
         Change::new(direction, LIMITS, limit.id.as_str(), description)
-            .with(Some(describe(limit)), None)
-            .removed_with(only)
+            .with_before_after(Some(describe(limit)), None)
+            .removed_with(removed_client)
     };
     let mut all: Vec<_> = removed.map(deleted).collect();
     for limit in &new.limits {
@@ -33,7 +33,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
             Some(_) => (Permissive, "the limit's scope or window has changed"),
         };
         let change = Change::new(direction, LIMITS, limit.id.as_str(), description);
-        all.push(change.with(previous.map(describe), Some(describe(limit))));
+        all.push(change.with_before_after(previous.map(describe), Some(describe(limit))));
     }
     all
 }
@@ -57,5 +57,5 @@ fn describe(limit: &Limit) -> String {
     let scope = limit.scope.fields().map(|(name, value)| format!(", {name} {value}")).collect::<String>();
     let by: Vec<_> = limit.by.iter().copied().map(GroupBy::as_str).collect();
     let by = if by.is_empty() { String::new() } else { format!(", by {}", by.join(" and ")) };
-    format!("{cap} per {}{scope}{by}", span_words(limit.window_ms))
+    format!("{cap} per {}{scope}{by}", format_duration(limit.window_ms))
 }

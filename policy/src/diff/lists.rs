@@ -1,4 +1,5 @@
-//! Compares the payee lists of two bundles. A change can be restrictive only if it adds to a list that is used solely as a deny-list, or removes from one that is used solely as an allow-list.
+//! Compares the payee lists of two bundles. A change can be restrictive only if it adds to a list that is used solely
+//! as a deny-list, or removes from one that is used solely as an allow-list.
 
 use super::name_use::{NameUse, SetName};
 use super::protective_rights::ProtectiveRights;

@@ -1,4 +1,5 @@
-//! Compares the nodes in two bundles' rosters. Changes to nodes are not time-locked; each operator confirms them manually instead.
+//! Compares the nodes in two bundles' rosters. Changes to nodes are not time-locked; each operator confirms them
+//! manually instead.
 
 use super::{Change, Direction, changes};
 use crate::bundle::{Bundle, ROSTER};
@@ -6,7 +7,8 @@ use crate::error::BundleVerifyError;
 use tally_domain::quorum;
 use tally_domain::roster::{Roster, RosterNode};
 
-/// Returns a bundle's change to the nodes, if it is allowed. Such a bundle must change nothing else, because other changes would otherwise bypass the time lock along with it.
+/// Returns a bundle's change to the nodes, if it is allowed. Such a bundle must change nothing else, because other
+/// changes would otherwise bypass the time lock along with it.
 ///
 /// # Errors
 /// [`BundleVerifyError::Nodes`], [`BundleVerifyError::MixedNodeChange`].
@@ -26,7 +28,9 @@ pub(super) fn roster_changes(old: &Roster, new: &Roster) -> Vec<Change> {
     let node = |item: &str, description: &str| Change::new(Direction::Permissive, ROSTER, item, description);
     let removed = old.nodes.iter().filter(|previous| new.node(&previous.name).is_none());
     let mut all: Vec<_> = removed
-        .map(|previous| node(previous.name.as_str(), "the node is removed").with(Some(entry(previous)), None))
+        .map(|previous| {
+            node(previous.name.as_str(), "the node is removed").with_before_after(Some(entry(previous)), None)
+        })
         .collect();
     for current in &new.nodes {
         let previous = old.node(&current.name);
@@ -36,12 +40,14 @@ pub(super) fn roster_changes(old: &Roster, new: &Roster) -> Vec<Change> {
             Some(previous) if previous != current => "the node's address, role or TLS keys have changed",
             Some(_) => continue,
         };
-        all.push(node(current.name.as_str(), description).with(previous.map(entry), Some(entry(current))));
+        all.push(node(current.name.as_str(), description).with_before_after(previous.map(entry), Some(entry(current))));
     }
     if old.tolerance != new.tolerance {
         let tolerance =
             |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
-        all.push(node("", "the fault tolerance of voting has changed").with(tolerance(old), tolerance(new)));
+        all.push(
+            node("", "the fault tolerance of voting has changed").with_before_after(tolerance(old), tolerance(new)),
+        );
     }
     let lost = new.earlier.iter().skip(old.earlier.len()).flat_map(|earlier| &earlier.keys_lost);
     all.extend(lost.map(|key| node(key.as_str(), "the key is declared lost")));

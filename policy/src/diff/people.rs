@@ -1,4 +1,5 @@
-//! Compares the approvers and admins of two bundles, and classifies each change as restrictive or permissive. An approver who is listed as *operating* a client may not approve that client's requests.
+//! Compares the approvers and admins of two bundles, and classifies each change as restrictive or permissive. An
+//! approver who is listed as *operating* a client may not approve that client's requests.
 
 use super::{Change, Direction};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};

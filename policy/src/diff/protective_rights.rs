@@ -1,7 +1,8 @@
 //! Tracks the two protective rights: to freeze, and to veto a time-locked bundle.
 //!
 //! If a restrictive bundle could remove them immediately, the next bundle could permit everything with nobody left to
-//! veto it. So a change that may remove either right from a client is time-locked, and its description names the client.
+//! veto it. So a change that may remove either right from a client is time-locked, and its description names the
+//! client.
 
 use super::name_use::SetName;
 use super::static_match::{Holds, rule_matches};
@@ -32,7 +33,7 @@ struct Holder<'a> {
 }
 
 impl<'a> ProtectiveRights<'a> {
-    pub(super) fn of(old: &'a Bundle, new: &'a Bundle) -> Self {
+    pub(super) fn from_bundles(old: &'a Bundle, new: &'a Bundle) -> Self {
         let rules = old.rules.list();
         let is_allowed = |client: &RosterClient, action: &str| {
             let mut permits = rules.iter().filter(|rule| rule.effect == Effect::Permit);

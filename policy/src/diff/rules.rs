@@ -32,14 +32,14 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_>)
             (None, Effect::Forbid) => (Restrictive, "a forbid is added".into(), rights.affected_by(rule)),
         };
         let change = Change::new(direction, POLICY, &rule.id, description);
-        all.push(change.with(previous.and_then(text), text(rule)).revoking(revoked));
+        all.push(change.with_before_after(previous.and_then(text), text(rule)).revoking(revoked));
     }
     all
 }
 
 fn deleted(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
-    let only = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
-    let (direction, description) = match (rule.effect, only.clone()) {
+    let removed_client = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
+    let (direction, description) = match (rule.effect, removed_client.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.
         (Effect::Forbid, Some(client)) => {
             (Restrictive, format!("a forbid is removed with {client}, the only client it applied to"))
@@ -56,8 +56,8 @@ fn deleted(rule: &Rule, new: &Bundle, rights: &ProtectiveRights<'_>) -> Change {
     };
     let revoked = if rule.effect == Effect::Permit { rights.affected_by(rule) } else { BTreeSet::new() };
     Change::new(direction, POLICY, &rule.id, description)
-        .with(Some(rule.text.clone()), None)
-        .removed_with(only)
+        .with_before_after(Some(rule.text.clone()), None)
+        .removed_with(removed_client)
         .revoking(revoked)
 }
 

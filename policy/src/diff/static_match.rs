@@ -5,7 +5,8 @@ use crate::bundle::rules::Rule;
 use serde_json::Value;
 use tally_domain::roster::RosterClient;
 
-/// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say that evaluating it cannot fail.
+/// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say
+/// that evaluating it cannot fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holds {
     Always,
@@ -38,7 +39,8 @@ pub(super) fn can_fail(ast: &Value) -> bool {
     }
 }
 
-/// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a false `before` always gives `Never`. A false `part` gives `Never` only if `before` cannot fail.
+/// Computes `before && part`. Each pair holds a result and whether its evaluation can fail. Cedar short-circuits, so a
+/// false `before` always gives `Never`. A false `part` gives `Never` only if `before` cannot fail.
 fn and((before, failing): (Holds, bool), (part, fails): (Holds, bool)) -> (Holds, bool) {
     let both = match (before, part) {
         (Never, _) => Never,

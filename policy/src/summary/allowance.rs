@@ -1,4 +1,5 @@
-//! Describes allowances and EIP-712 typed data for approvers. They sign this text, so its wording can change only with a new bundle edition. In it, "pieces" are NFTs, and "handed in" means submitted to the chain.
+//! Describes allowances and EIP-712 typed data for approvers. They sign this text, so its wording can change only with
+//! a new bundle edition. In it, "pieces" are NFTs, and "handed in" means submitted to the chain.
 
 use super::{amount_of, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
@@ -50,7 +51,7 @@ fn submission_window(after: Option<u64>, before: Option<u64>) -> String {
 }
 
 pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> String {
-    let revoked = bundle.revokes(chain, allowance);
+    let revoked = bundle.revokes_nft_allowance(chain, allowance);
     let what = match (allowance.cap, &allowance.asset) {
         (AllowanceCap::Unlimited, AssetRef::Collection(_)) => {
             format!("all pieces of {}", name(bundle, chain, &allowance.asset))

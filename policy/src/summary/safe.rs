@@ -1,4 +1,5 @@
-//! Describes for approvers the calls that a Safe (a multisig wallet contract) makes once enough of its owners have signed.
+//! Describes for approvers the calls that a Safe (a multisig wallet contract) makes once enough of its owners have
+//! signed.
 
 use super::{call, effects, payee_suffix, sanitize, summary};
 use crate::bundle::Bundle;

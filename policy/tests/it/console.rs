@@ -15,7 +15,8 @@ const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally
 
 fn enrolled(user: &str, seed: u8) -> EnrolledPasskey {
     let party = Arc::new(RelyingParty { id: String::new(), consoles: Default::default(), consoles_needed: 1 });
-    let passkey = Passkey { id: vec![seed], key: key(seed).verifying_key().into(), synced: false, party };
+    let passkey =
+        Passkey { id: vec![seed], key: key(seed).verifying_key().into(), synced: false, relying_party: party };
     EnrolledPasskey { user: user.parse().unwrap(), admin: false, label: "phone".into(), passkey }
 }
 

@@ -13,8 +13,8 @@ pub(crate) fn check_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusa
     check_sign_times(intent, now)
 }
 
-/// Checks that the intent is valid for at most [`INTENT_VALIDITY_MAX_MS`]. Only a request that needs approval may be valid for longer, and that is known
-/// only after the decision.
+/// Checks that the intent is valid for at most [`INTENT_VALIDITY_MAX_MS`]. Only a request that needs approval may be
+/// valid for longer, and that is known only after the decision.
 pub(crate) fn check_short_validity(intent: &Intent) -> Result<(), Refusal> {
     check_validity(intent, INTENT_VALIDITY_MAX_MS)
 }

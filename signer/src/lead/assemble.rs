@@ -49,8 +49,8 @@ impl Exclusions {
     }
 }
 
-/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and nodes in state sync
-/// come last.
+/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and nodes in state
+/// sync come last.
 fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusions, needed: usize) -> Vec<NodeName> {
     let mut peers = host.peers();
     peers.retain(|p| {
@@ -68,7 +68,7 @@ fn from_pool(host: &impl LeaderHost, permit: &Permit, exclusions: &Exclusions) -
     let usable = |peer: &NodeName| {
         !exclusions.excluded.contains(peer) && !exclusions.suspects.contains(peer) && is_ready(host, &record.name, peer)
     };
-    (permit.subject().jobs().count() == 1).then(|| host.pool().take_own(record, host.now(), usable))?
+    (permit.subject().jobs().count() == 1).then(|| host.pool().take_as_leader(record, host.now(), usable))?
 }
 
 /// The attempt's number, and the signed promises that end the attempts before it.
@@ -98,7 +98,8 @@ pub(super) async fn assemble<H: LeaderHost>(
     let record = permit.subject().record();
     let needed = usize::from(record.threshold.t()) - 1;
     let mut peer_error: Option<Refusal> = None;
-    // If too few signers are left because one is blocked after interrupted checks (see `crate::checks`), the client must be told that a refresh helps.
+    // If too few signers are left because one is blocked after interrupted checks (see `crate::checks`), the client
+    // must be told that a refresh helps.
     let detail_of = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
     let mut detail = None;
     loop {
@@ -107,12 +108,12 @@ pub(super) async fn assemble<H: LeaderHost>(
         if peers.len() < needed {
             let refusal = peer_error.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
                 let too_few = Cause::TooFew { needed: needed + 1, available: peers.len() + 1 };
-                let own = record
+                let local_detail = record
                     .participants
                     .iter()
                     .find_map(|p| detail_of(&checks::check_not_blocked(host, record, p).err()?));
                 let refusal = Refusal::new(Reason::Signers).with_cause(too_few);
-                own.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
+                local_detail.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
             });
             return Err(AttemptError::Refused(refusal));
         }
@@ -146,7 +147,7 @@ pub(super) async fn assemble<H: LeaderHost>(
                     has_conflict = true;
                 }
                 Ok(ProposalResponse::PresignatureMissing) if presigned.is_some() => {
-                    host.pool().clear(&PoolScope::of(record, host.name(), &members));
+                    host.pool().clear(&PoolScope::new(record, host.name(), &members));
                     exclusions.suspects.insert(peer);
                 }
                 // The answer does not match the proposal, so treat the peer as unreachable.

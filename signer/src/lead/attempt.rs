@@ -50,8 +50,9 @@ pub(super) async fn attempt_once(
     // Load the share first, so that a leader without one does not keep peers waiting.
     let share = host.share(record).await?;
     voters::check_quorum_reachable(host, permit).await.map_err(AttemptError::VotersUnreachable)?;
-    let by = permit.claimant();
-    let outcome = buckets::reserve(host.buckets(), &host.holds(), &by, budget_search, || host.now(), &mut host.rng())?;
+    let claimant = permit.claimant();
+    let outcome =
+        buckets::reserve(host.buckets(), &host.holds(), &claimant, budget_search, || host.now(), &mut host.rng())?;
     let (reservations, _hold) = match outcome {
         ReserveOutcome::Reserved(reservations, hold) => (reservations, hold),
         ReserveOutcome::Exhausted(exhausted) => return Err(AttemptError::BudgetExhausted(exhausted)),
@@ -68,7 +69,7 @@ pub(super) async fn attempt_once(
         host.commit(WriteBatch { writes: vec![mark], log_entries: Vec::new() }).await?;
     }
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
-    let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: params.attempt, leader };
+    let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: params.attempt, leader };
     drop(stage);
-    host.run_session(inbox, start, presigned).await.map_err(|failed| AttemptError::Failed(Box::new(failed)))
+    host.run_session(inbox, inputs, presigned).await.map_err(|failed| AttemptError::Failed(Box::new(failed)))
 }

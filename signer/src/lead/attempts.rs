@@ -152,7 +152,8 @@ impl<H: LeaderHost> Attempts<'_, H> {
                 }) {
                     Ok(result) => recover::finish(host, subject, &result).await.map(State::Done),
                     Err(refusal) => {
-                        // A partial is invalid, and honest members never compute a second partial, so the attempt can never complete.
+                        // A partial is invalid, and honest members never compute a second partial, so the attempt can
+                        // never complete.
                         host.note_uncombinable(vote.attempt, &refusal);
                         self.uncombinable.insert(vote.attempt);
                         self.exclusions.suspect(&vote.signers);

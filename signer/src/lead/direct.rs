@@ -17,37 +17,38 @@ use tally_ports::store::WriteBatch;
 
 /// A first attempt for which the leader has voted before asking its peer.
 pub(super) struct DirectAttempt {
-    start: SignInputs,
+    inputs: SignInputs,
     peer: NodeName,
     voted: DirectVote,
 }
 
-/// Votes for a request that [is eligible](crate::direct::is_eligible) and has had no attempt, if a presignature is available. The
-/// caller commits the write batch together with the permit.
+/// Votes for a request that [is eligible](crate::direct::is_eligible) and has had no attempt, if a presignature is
+/// available. The caller commits the write batch together with the permit.
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(DirectAttempt, WriteBatch)> {
     let record = permit.subject().record();
-    let (presigned, peers) = host.pool().take_own(record, host.now(), |peer| is_ready(host, &record.name, peer))?;
+    let (presigned, peers) =
+        host.pool().take_as_leader(record, host.now(), |peer| is_ready(host, &record.name, peer))?;
     // Errors are dropped here, because the session path hits them again and reports them.
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
     let reserved = attach_reservations(permit.clone(), None, host.now()).ok()?;
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
-    let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
-    let (voted, batch) = DirectVote::new(&start, presigned, host.now());
-    Some((DirectAttempt { start, peer: peers.into_iter().next()?, voted }, batch))
+    let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
+    let (voted, batch) = DirectVote::new(&inputs, presigned, host.now());
+    Some((DirectAttempt { inputs, peer: peers.into_iter().next()?, voted }, batch))
 }
 
 /// Offers the durable vote to the peer, and completes the signature with its reply. Returns the encoded result.
 pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt) -> Result<Vec<u8>, AttemptError> {
-    let DirectAttempt { start, peer, voted } = direct_attempt;
-    let (permit, stage) = (start.reserved.permit(), host.begin_stage(STAGE));
+    let DirectAttempt { inputs, peer, voted } = direct_attempt;
+    let (permit, stage) = (inputs.reserved.permit(), host.begin_stage(STAGE));
     if host.is_banned(&permit.subject().intent().key, &peer) {
-        return Err(abandon(host, &start, &SessionError::Banned { peer }).await);
+        return Err(abandon(host, &inputs, &SessionError::Banned { peer }).await);
     }
     let proposal = Proposal {
         session: Default::default(),
-        attempt: start.attempt,
-        signers: start.signers.to_bytes(),
+        attempt: inputs.attempt,
+        signers: inputs.signers.to_bytes(),
         reservations: Vec::new(),
         abandonments: Vec::new(),
         pooled: Some(ProposedPresignature { presignature: voted.binding(), offer: Some(voted.offer()) }),
@@ -58,17 +59,17 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
         Ok(ProposalResponse::Signed(reply)) => *reply,
         Ok(ProposalResponse::Completed(result)) => return Err(AttemptError::Completed(result)),
         Ok(ProposalResponse::PresignatureMissing) => {
-            host.pool().clear(&PoolScope::of(permit.subject().record(), host.name(), &start.members));
+            host.pool().clear(&PoolScope::new(permit.subject().record(), host.name(), &inputs.members));
             return Err(AttemptError::NeedsRecovery);
         }
         Ok(ProposalResponse::Joined(()) | ProposalResponse::Conflict(_)) => {
             let what = "the response is neither a partial signature nor an error".into();
-            return Err(abandon(host, &start, &SessionError::Violation { from: peer, stage: STAGE, what }).await);
+            return Err(abandon(host, &inputs, &SessionError::Violation { from: peer, stage: STAGE, what }).await);
         }
-        Err(refusal) => return Err(on_refusal(host, &start, refusal).await),
+        Err(refusal) => return Err(on_refusal(host, &inputs, refusal).await),
     };
     let stage = host.begin_stage("combine");
-    let combined = host.compute(|| combine(&start, voted, reply, host.now())).await;
+    let combined = host.compute(|| combine(&inputs, voted, reply, host.now())).await;
     drop(stage);
     match combined.unwrap_or(Err(SessionError::Crashed { stage: STAGE })) {
         Ok((result, batch)) => {
@@ -83,20 +84,20 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
             host.deliver_result(&peer, permit.subject(), &bytes).await;
             Ok(bytes)
         }
-        Err(error) => Err(abandon(host, &start, &error).await),
+        Err(error) => Err(abandon(host, &inputs, &error).await),
     }
 }
 
 /// Returns the result, and the write batch that releases this node's partial and records the result.
 fn combine(
-    start: &SignInputs,
+    inputs: &SignInputs,
     voted: DirectVote,
     reply: Reply,
     now: UnixMillis,
 ) -> Result<(SignResult, WriteBatch), SessionError> {
-    let (permit, boot) = (start.reserved.permit(), &start.boot);
-    let (party, _) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
-    let unreleased = voted.partial(start, reply.offer, now)?;
+    let (permit, boot) = (inputs.reserved.permit(), &inputs.boot);
+    let (party, _) = inputs.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
+    let unreleased = voted.partial(inputs, reply.offer, now)?;
     let release = unreleased.batch(boot, now);
     let (signatures, certificate) = unreleased.combine(party, &reply.partial).map_err(SessionError::Fault)?;
     let subject = permit.subject();
@@ -106,11 +107,11 @@ fn combine(
 }
 
 /// Abandons the attempt after the peer's refusal. If any other node would refuse too, the call ends.
-async fn on_refusal(host: &impl LeaderHost, start: &SignInputs, refusal: Refusal) -> AttemptError {
+async fn on_refusal(host: &impl LeaderHost, inputs: &SignInputs, refusal: Refusal) -> AttemptError {
     let reason = refusal.reason;
     let is_retryable = reason.is_of_the_node()
         || matches!(reason, Reason::InDoubt | Reason::SessionAborted | Reason::ProtocolViolation);
-    match abandon(host, start, &SessionError::Own(refusal)).await {
+    match abandon(host, inputs, &SessionError::Own(refusal)).await {
         AttemptError::Failed(failed) if !is_retryable => AttemptError::Refused(failed.refusal),
         // The storage failure is the peer's, so exclude the peer from the next attempt.
         AttemptError::Failed(mut failed) if reason == Reason::Storage => {
@@ -122,13 +123,13 @@ async fn on_refusal(host: &impl LeaderHost, start: &SignInputs, refusal: Refusal
 }
 
 /// Promises never to release a partial in this attempt, and bans a peer whose partial is invalid.
-async fn abandon(host: &impl LeaderHost, start: &SignInputs, error: &SessionError) -> AttemptError {
-    let failure = failure(start, error, true, host.now());
+async fn abandon(host: &impl LeaderHost, inputs: &SignInputs, error: &SessionError) -> AttemptError {
+    let failure = failure(inputs, error, true, host.now());
     let excluded = failure.excluded();
     let refusal = match record_failure(host, failure).await {
         Ok(refusal) => refusal,
         Err(write_error) => return write_error.into(),
     };
-    let suspects = start.members.others().map(|(_, peer)| peer.clone()).collect();
+    let suspects = inputs.members.others().map(|(_, peer)| peer.clone()).collect();
     AttemptError::Failed(Box::new(FailedSession { refusal, excluded, suspects, conflicts: Vec::new() }))
 }

@@ -20,8 +20,9 @@ pub(super) fn in_any_epoch<T>(
     })
 }
 
-/// Checks that enough holders of each earlier epoch have reported their attempts to reveal any signature that they made. That takes a node of every possible signer set, or else every former holder that is still in the roster.
-/// A machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
+/// Checks that enough holders of each earlier epoch have reported their attempts to reveal any signature that they
+/// made. That takes a node of every possible signer set, or else every former holder that is still in the roster. A
+/// machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
 pub(super) fn check_former_holders(
     host: &impl LeaderHost,
     former: &[KeyRecord],
@@ -33,7 +34,7 @@ pub(super) fn check_former_holders(
         let failed: Vec<_> =
             holders.clone().filter_map(|(peer, response)| Some((peer, response.as_ref().err()?))).collect();
         let reported = holders.count() - failed.len() + usize::from(record.party(host.name()).is_some());
-        if failed.is_empty() || reported >= record.blocking_set() {
+        if failed.is_empty() || reported >= record.blocking_set_size() {
             continue;
         }
         if failed.iter().any(|(_, why)| why.reason == Reason::RequestIdConflict) {

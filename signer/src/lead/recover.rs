@@ -24,8 +24,8 @@ pub(super) enum RecoveryState {
     Next(RecoveryAction),
 }
 
-/// Abandons the attempts in which this node voted but released no partial signature, asks every share-holder of the key, and decides on the next step.
-/// `uncombinable` attempts, whose stored partials make no signature, are left out.
+/// Abandons the attempts in which this node voted but released no partial signature, asks every share-holder of the
+/// key, and decides on the next step. `uncombinable` attempts, whose stored partials make no signature, are left out.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
     subject: &SignRequest,

@@ -17,7 +17,7 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
         return Ok(());
     }
     let bundle = host.bundle();
-    let quorum = Quorum::of(bundle.roster());
+    let quorum = Quorum::for_roster(bundle.roster());
     let reachable = reachable_voters(host, &quorum);
     if quorum.reached(&reachable) {
         return Ok(());

@@ -14,31 +14,32 @@ use tally_mpc::Presigned;
 pub(super) async fn reply(
     host: &impl Host,
     origin: &Origin,
-    start: SignInputs,
+    inputs: SignInputs,
     presigned: Presigned,
     offer: Offer,
 ) -> Result<Reply, Refusal> {
-    if !is_eligible(start.reserved.permit()) {
+    if !is_eligible(inputs.reserved.permit()) {
         return Err(Refusal::new(Reason::ProtocolViolation)
             .with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
     let now = host.now();
     let computed = host.compute(|| {
-        let (voted, vote) = DirectVote::new(&start, presigned, now);
-        let own = voted.offer();
-        let unreleased = voted.partial(&start, offer, now)?;
-        Ok::<_, SessionError>((own, concat_batches(vote, unreleased.batch(&start.boot, now)), unreleased))
+        let (voted, vote) = DirectVote::new(&inputs, presigned, now);
+        let own_offer = voted.offer();
+        let unreleased = voted.partial(&inputs, offer, now)?;
+        Ok::<_, SessionError>((own_offer, concat_batches(vote, unreleased.batch(&inputs.boot, now)), unreleased))
     });
     let (offer, batch, unreleased) = match computed.await? {
         Ok(computed) => computed,
-        Err(error) => return Err(record_failure(host, failure(&start, &error, false, now)).await?),
+        Err(error) => return Err(record_failure(host, failure(&inputs, &error, false, now)).await?),
     };
-    let permit = start.reserved.permit();
+    let permit = inputs.reserved.permit();
     host.commit_permit(permit, origin, concat_batches(host.permit_batch(permit, origin, Vec::new()), batch)).await?;
-    // If a check below fails, the leader abandons the attempt and never releases its own partial signature. The partial that was just stored then cannot become part of a signature.
+    // If a check below fails, the leader abandons the attempt and never releases its own partial signature. The partial
+    // that was just stored then cannot become part of a signature.
     check_still_active(host, permit)?;
-    if host.is_banned(&permit.subject().intent().key, &start.leader) {
-        return Err(Refusal::new(Reason::PeerBanned).with("peer", start.leader.as_str()));
+    if host.is_banned(&permit.subject().intent().key, &inputs.leader) {
+        return Err(Refusal::new(Reason::PeerBanned).with("peer", inputs.leader.as_str()));
     }
     Ok(Reply { offer, partial: unreleased.persisted().partial })
 }

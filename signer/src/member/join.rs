@@ -69,7 +69,7 @@ pub struct JoinedSession<H: Host> {
     /// The session's inbox.
     pub inbox: H::Inbox,
     /// The session's inputs.
-    pub start: SignInputs,
+    pub inputs: SignInputs,
     /// Its presignature, if that was made ahead of time.
     pub presigned: Option<Presigned>,
 }
@@ -106,9 +106,9 @@ pub async fn join<H: Host>(
     };
     let permit = reserved.permit();
     check_attempt(host, permit.subject(), proposal)?;
-    let found = buckets::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
-    if !found.is_empty() {
-        return Ok(ProposalResponse::Conflict(found));
+    let conflicts = buckets::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
+    if !conflicts.is_empty() {
+        return Ok(ProposalResponse::Conflict(conflicts));
     }
     let hold = host.holds().try_hold(&permit.claimant(), reserved.reservations()).ok_or(Reason::Contention)?;
     let record = permit.subject().record();
@@ -116,18 +116,18 @@ pub async fn join<H: Host>(
     // A leader that has given up meanwhile would not answer in the session.
     host.check_deadline()?;
     let presigned = proposal.pooled.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(|pooled| {
-        host.pool().take(&PoolScope::of(record, &leader, &members), pooled.presignature, host.now())
+        host.pool().take(&PoolScope::new(record, &leader, &members), pooled.presignature, host.now())
     });
     let (boot, bundle) = (host.boot().clone(), host.bundle());
-    let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
+    let inputs = SignInputs { reserved, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
     match (proposal.pooled.clone(), presigned) {
         (Some(_), None) => Ok(ProposalResponse::PresignatureMissing),
         (Some(ProposedPresignature { offer: Some(offer), .. }), Some(presigned)) => {
-            Ok(ProposalResponse::Signed(Box::new(direct::reply(host, &origin, start, presigned, offer).await?)))
+            Ok(ProposalResponse::Signed(Box::new(direct::reply(host, &origin, inputs, presigned, offer).await?)))
         }
         (_, presigned) => {
-            let inbox = open_session(host, &origin, proposal.session, &start, presigned.is_none()).await?;
-            Ok(ProposalResponse::Joined(JoinedSession { guards: (guard, hold), inbox, start, presigned }))
+            let inbox = open_session(host, &origin, proposal.session, &inputs, presigned.is_none()).await?;
+            Ok(ProposalResponse::Joined(JoinedSession { guards: (guard, hold), inbox, inputs, presigned }))
         }
     }
 }
@@ -138,13 +138,13 @@ async fn open_session<H: Host>(
     host: &H,
     origin: &Origin,
     session: SessionKey,
-    start: &SignInputs,
+    inputs: &SignInputs,
     presigns: bool,
 ) -> Result<H::Inbox, Refusal> {
-    let permit = start.reserved.permit();
-    let mut inbox = host.open_inbox(session, &start.members)?;
+    let permit = inputs.reserved.permit();
+    let mut inbox = host.open_inbox(session, &inputs.members)?;
     let mark = if presigns {
-        checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &start.members)?
+        checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &inputs.members)?
     } else {
         None
     };
@@ -167,12 +167,12 @@ pub(crate) fn read_signer_set(
     record: &KeyRecord,
     signers: &[u8],
 ) -> Result<(Members, SignerSet), Refusal> {
-    let range = || Refusal::new(Reason::ParameterRange).with("field", "signers");
+    let range_error = || Refusal::new(Reason::ParameterRange).with("field", "signers");
     let parties: Vec<PartyIndex> =
-        signers.iter().map(|p| PartyIndex::new(*p)).collect::<Result<_, _>>().map_err(|_| range())?;
-    let set = SignerSet::new(record.threshold, &parties).map_err(|_| range())?;
-    let me = record.party(host.name()).filter(|p| set.contains(*p)).ok_or_else(range)?;
-    record.party(leader).filter(|p| set.contains(*p)).ok_or_else(range)?;
+        signers.iter().map(|p| PartyIndex::new(*p)).collect::<Result<_, _>>().map_err(|_| range_error())?;
+    let set = SignerSet::new(record.threshold, &parties).map_err(|_| range_error())?;
+    let me = record.party(host.name()).filter(|p| set.contains(*p)).ok_or_else(range_error)?;
+    record.party(leader).filter(|p| set.contains(*p)).ok_or_else(range_error)?;
     let names: BTreeMap<_, _> = set.iter().filter_map(|p| Some((p, record.node(p)?.clone()))).collect();
     if let Some(fenced) = names.values().find(|n| host.is_fenced(n)) {
         return Err(Refusal::new(Reason::RolledBack).with("peer", fenced.as_str()));

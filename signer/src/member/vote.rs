@@ -41,7 +41,8 @@ pub fn begin_vote<H: Host>(host: &H, verified: &VerifiedIntent, body: &[u8]) -> 
     Ok(PendingVote { body, _guard: guard })
 }
 
-/// Votes for a signature with a threshold key. The caller supplies `key`, because a witness must first fetch the key record from a peer.
+/// Votes for a signature with a threshold key. The caller supplies `key`, because a witness must first fetch the key
+/// record from a peer.
 ///
 /// # Errors
 /// A [`Refusal`].

@@ -56,7 +56,8 @@ pub struct PresignSession {
 }
 
 enum Stage {
-    /// Waiting for every member's seed commitments. `early` buffers each member's first protocol message, if that arrives before all commitments have.
+    /// Waiting for every member's seed commitments. `early` buffers each member's first protocol message, if that
+    /// arrives before all commitments have.
     Committing {
         early: BTreeMap<PartyIndex, Message>,
     },
@@ -72,16 +73,17 @@ enum Stage {
 type Actions = Vec<Action<()>>;
 
 impl PresignSession {
-    /// Starts the session and generates one random [`Seed`] per presignature. The leader sends its seed commitments first, which tells the others that every member is ready to receive messages.
-    pub fn start<R: CryptoRng>(start: PresignInputs, rng: &mut R) -> (Self, Actions) {
-        let PresignInputs { record, share, boot, members, signers, leader, count, refill } = start;
+    /// Starts the session and generates one random [`Seed`] per presignature. The leader sends its seed commitments
+    /// first, which tells the others that every member is ready to receive messages.
+    pub fn start<R: CryptoRng>(inputs: PresignInputs, rng: &mut R) -> (Self, Actions) {
+        let PresignInputs { record, share, boot, members, signers, leader, count, refill } = inputs;
         let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
-        let own = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
-        let (commitments, pooled) = (BTreeMap::from([(members.me(), own)]), BTreeSet::new());
+        let own_commitments = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
+        let (commitments, pooled) = (BTreeMap::from([(members.me(), own_commitments)]), BTreeSet::new());
         let (refill, stage) = (Some(refill), Stage::Committing { early: BTreeMap::new() });
         let this =
             Self { record, share, boot, members, signers, leader, count, refill, seeds, commitments, pooled, stage };
-        let actions = if this.leads() { this.commit() } else { Vec::new() };
+        let actions = if this.leads() { this.broadcast_commitments() } else { Vec::new() };
         (this, actions)
     }
 
@@ -143,7 +145,7 @@ impl PresignSession {
                 if list.len() != self.count || self.commitments.insert(party, list).is_some() {
                     return Err(out_of_turn);
                 }
-                let mut actions = if *from == self.leader { self.commit() } else { Vec::new() };
+                let mut actions = if *from == self.leader { self.broadcast_commitments() } else { Vec::new() };
                 actions.extend(self.begin_offline(rng)?);
                 Ok(actions)
             }
@@ -155,9 +157,10 @@ impl PresignSession {
                     return Err(SessionError::Mismatch { stage: "offline" });
                 }
                 match machine.message(&self.share, party, &bytes, rng).map_err(SessionError::Fault)? {
-                    Progress::Wait(out) => Ok(self.members.protocol(echo, out)),
+                    Progress::Wait(out) => Ok(self.members.wrap_protocol_messages(echo, out)),
                     Progress::Done(out, presignatures) => {
-                        let (actions, seeds) = (self.members.protocol(echo, out), std::mem::take(&mut self.seeds));
+                        let (actions, seeds) =
+                            (self.members.wrap_protocol_messages(echo, out), std::mem::take(&mut self.seeds));
                         let generated =
                             Presigned::from_batch(presignatures, self.record.scheme, seeds, &self.commitments);
                         self.stage = Stage::Pooling { generated: generated.map_err(SessionError::Fault)? };
@@ -170,9 +173,10 @@ impl PresignSession {
         }
     }
 
-    fn commit(&self) -> Actions {
-        let own = self.commitments.get(&self.members.me()).into_iter().flatten();
-        let (about, list) = (self.id(BTreeMap::new()).digest().0, own.map(|commitment| commitment.0).collect());
+    fn broadcast_commitments(&self) -> Actions {
+        let own_commitments = self.commitments.get(&self.members.me()).into_iter().flatten();
+        let (about, list) =
+            (self.id(BTreeMap::new()).digest().0, own_commitments.map(|commitment| commitment.0).collect());
         self.members.broadcast(&Message::Commitments { about, list }.encode())
     }
 
@@ -186,7 +190,7 @@ impl PresignSession {
         let echo = wire::echo(&nonces);
         let started = BatchOffline::start(&self.share, &self.signers, self.id(nonces), self.count, rng);
         let (machine, out) = started.map_err(SessionError::Fault)?;
-        let mut actions = self.members.protocol(&echo, out);
+        let mut actions = self.members.wrap_protocol_messages(&echo, out);
         if let Stage::Committing { early } = std::mem::replace(&mut self.stage, Stage::Offline { echo, machine }) {
             for (party, message) in early {
                 let Some(from) = self.members.name(party) else { continue };
@@ -214,7 +218,8 @@ impl PresignSession {
         SessionError::Violation { from: from.clone(), stage: self.waiting_for().0, what: what.into() }
     }
 
-    /// Computes the session ID. There is no request yet, so a hash of the leader and the count replaces the digest to sign.
+    /// Computes the session ID. There is no request yet, so a hash of the leader and the count replaces the digest to
+    /// sign.
     fn id(&self, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionId {
         let hash = TaggedHash::new("tally/v1/presign").field(self.leader.as_str().as_bytes());
         let context = SessionContext {

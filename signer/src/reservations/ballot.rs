@@ -21,7 +21,7 @@ pub struct SessionBinding {
     /// Nodes of S, in the order of their party index.
     pub signers: Vec<NodeName>,
     /// The hash that identifies the session's presignatures (its one-time material).
-    pub nonce: Digest,
+    pub nonce_binding: Digest,
     /// Session id.
     pub session: Digest,
 }
@@ -39,7 +39,7 @@ pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBod
         attempt: binding.attempt,
         signers: binding.signers.clone(),
         digest: subject.digest_to_sign(),
-        nonce_binding: binding.nonce,
+        nonce_binding: binding.nonce_binding,
         session: binding.session,
         bundle: permit.bundle(),
         rule: permit.rule().into(),
@@ -127,7 +127,8 @@ pub enum BallotError {
     /// Votes are missing.
     #[error("votes are missing, so no quorum certificate can be formed")]
     Missing,
-    /// The reservations were issued too long ago. A signature now could fall in the same window as another request that has since reserved the same range, which could exceed the limit.
+    /// The reservations were issued too long ago. A signature now could fall in the same window as another request that
+    /// has since reserved the same range, which could exceed the limit.
     #[error("the limit reservations have expired while votes were being collected; retry the request")]
     Expired,
     /// The votes are for work that one node does alone, which releases no partial signature.
@@ -138,8 +139,8 @@ pub enum BallotError {
 impl Ballot {
     /// Opens a ballot with this node's own vote. The vote is either already durable or in the same write batch as its
     /// partial signature.
-    pub fn open(body: VoteBody, me: NodeName, own: SignedMessage, quorum: Quorum) -> Self {
-        Self { body, quorum, votes: BTreeMap::from([(me, own)]), refused: BTreeSet::new() }
+    pub fn open(body: VoteBody, me: NodeName, own_vote: SignedMessage, quorum: Quorum) -> Self {
+        Self { body, quorum, votes: BTreeMap::from([(me, own_vote)]), refused: BTreeSet::new() }
     }
 
     /// Counts a vote that `from` sent.
@@ -179,7 +180,7 @@ impl Ballot {
     }
 
     /// The members of S that have not voted.
-    pub fn missing(&self) -> Vec<NodeName> {
+    pub fn missing_signers(&self) -> Vec<NodeName> {
         self.body.signers.iter().filter(|s| !self.votes.contains_key(*s)).cloned().collect()
     }
 
@@ -189,7 +190,7 @@ impl Ballot {
     }
 
     /// Records that a voter outside S refuses. Returns whether a quorum is still possible.
-    pub fn refuse(&mut self, voter: NodeName) -> bool {
+    pub fn record_refusal(&mut self, voter: NodeName) -> bool {
         self.refused.insert(voter);
         let mut possible = self.quorum.voters().clone();
         possible.retain(|v| !self.refused.contains(v) || self.votes.contains_key(v));
@@ -237,7 +238,7 @@ impl Ballot {
     /// Whether all needed votes are there.
     pub fn is_complete(&self) -> bool {
         let voted = self.votes.keys().cloned().collect();
-        self.missing().is_empty() && (self.body.reservations.is_none() || self.quorum.reached(&voted))
+        self.missing_signers().is_empty() && (self.body.reservations.is_none() || self.quorum.reached(&voted))
     }
 }
 

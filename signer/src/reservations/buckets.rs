@@ -37,7 +37,7 @@ pub(crate) enum ReserveOutcome {
 pub(crate) fn reserve(
     buckets: &impl LimitBuckets,
     holds: &Arc<Holds>,
-    by: &Claimant,
+    claimant: &Claimant,
     budget_search: &BudgetSearch,
     now: impl Fn() -> UnixMillis,
     rng: &mut impl Rng,
@@ -45,14 +45,14 @@ pub(crate) fn reserve(
     // Load uncached buckets first, because the search below locks all other requests out of the holds.
     budget_search.charges().try_for_each(|charge| buckets.with_ledger(charge.bucket, |_| ()))?;
     let mut refused = None;
-    let placed = holds.reserve(by, |others| {
-        let placed = search(buckets, by, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
+    let placed = holds.reserve(claimant, |others| {
+        let placed = search(buckets, claimant, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
         placed.map_err(|refusal| refused = Some(refusal)).ok()?.ok()
     });
     match (placed, refused) {
         (Some((reservations, hold)), _) => Ok(ReserveOutcome::Reserved(reservations, hold)),
         (None, Some(refusal)) => Err(refusal),
-        (None, None) => Ok(match find_budget(buckets, by, budget_search, now(), rng)? {
+        (None, None) => Ok(match find_budget(buckets, claimant, budget_search, now(), rng)? {
             Ok(_) => ReserveOutcome::HeldByOthers,
             Err(exhausted) => ReserveOutcome::Exhausted(exhausted),
         }),
@@ -66,17 +66,17 @@ pub(crate) fn reserve(
 /// [`BudgetExhausted`]; those of [`LimitBuckets`].
 pub fn find_budget(
     buckets: &impl LimitBuckets,
-    by: &Claimant,
+    claimant: &Claimant,
     budget_search: &BudgetSearch,
     now: UnixMillis,
     rng: &mut impl Rng,
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    search(buckets, by, budget_search, |_| Vec::new(), now, rng)
+    search(buckets, claimant, budget_search, |_| Vec::new(), now, rng)
 }
 
 fn search<R: Rng>(
     buckets: &impl LimitBuckets,
-    by: &Claimant,
+    claimant: &Claimant,
     budget_search: &BudgetSearch,
     held: impl Fn(BucketId) -> Vec<Interval>,
     now: UnixMillis,
@@ -84,7 +84,7 @@ fn search<R: Rng>(
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
     let view = |search: &BucketSearch<'_>, rng: &mut R| {
         let held = held(search.charge.bucket).into_iter();
-        buckets.with_budget(search.charge, now, |ledger, budget| budget.view(ledger, by, search, held, rng))
+        buckets.with_budget(search.charge, now, |ledger, budget| budget.view(ledger, claimant, search, held, rng))
     };
     budget_search.find_budget(view, now, rng)
 }
@@ -97,7 +97,7 @@ fn search<R: Rng>(
 /// Those of [`LimitBuckets`].
 pub fn exhausted_refusal(
     buckets: &impl LimitBuckets,
-    by: &Claimant,
+    claimant: &Claimant,
     charges: &[Charge],
     exhausted: BudgetExhausted,
     now: UnixMillis,
@@ -105,7 +105,7 @@ pub fn exhausted_refusal(
     let mut available_at = now;
     for charge in charges {
         available_at = available_at
-            .max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, by, charge))?);
+            .max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, claimant, charge))?);
     }
     let seconds = available_at.0.saturating_sub(now.0).div_ceil(1_000);
     // If this node's records show free budget, peers know of more reservations, whose expiry is unknown here.
@@ -118,14 +118,14 @@ pub fn exhausted_refusal(
 /// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range would be accepted either; those of [`LimitBuckets`].
 pub fn find_conflicts(
     buckets: &impl LimitBuckets,
-    by: &Claimant,
+    claimant: &Claimant,
     reservations: Option<&Reservations>,
 ) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     for reservation in reservations.buckets() {
         found.extend(buckets.with_ledger(reservation.bucket(), |ledger| {
-            find_conflict(by, reservation, reservations.issued_at(), ledger)
+            find_conflict(claimant, reservation, reservations.issued_at(), ledger)
         })??);
     }
     Ok(found)

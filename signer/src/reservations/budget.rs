@@ -1,5 +1,6 @@
 //! The free ranges of a limit bucket, as one leader sees them. They are updated with each reservation, so that a search
-//! costs the same with ten reservations as with a hundred thousand. A free range is called a gap. A bug here cannot break a limit, because every voter checks the chosen ranges independently.
+//! costs the same with ten reservations as with a hundred thousand. A free range is called a gap. A bug here cannot
+//! break a limit, because every voter checks the chosen ranges independently.
 
 mod gaps;
 
@@ -36,7 +37,8 @@ pub struct BucketView {
 }
 
 impl BucketView {
-    /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap, or can be split over up to [`INTERVALS_MAX`] gaps, suitable gaps are included.
+    /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap, or can be
+    /// split over up to [`INTERVALS_MAX`] gaps, suitable gaps are included.
     pub fn gaps(&self) -> &[Interval] {
         &self.gaps
     }
@@ -47,7 +49,8 @@ impl BucketView {
         self.previous.as_deref()
     }
 
-    /// The ranges that earlier requests reserved for the same one-time effect, with a different amount. An example is an EVM transaction that this request replaces by using the same nonce.
+    /// The ranges that earlier requests reserved for the same one-time effect, with a different amount. An example is
+    /// an EVM transaction that this request replaces by using the same nonce.
     pub fn replaced(&self) -> &[Interval] {
         &self.replaced
     }
@@ -72,8 +75,8 @@ pub struct FreeBudget {
 
 impl FreeBudget {
     /// Computes the ranges of the charged bucket that are free at `at`. Scans all its reservations once.
-    pub fn of(ledger: &BucketLedger, charge: &Charge, at: UnixMillis) -> Self {
-        let gaps = Gaps::of(charge.max);
+    pub fn from_ledger(ledger: &BucketLedger, charge: &Charge, at: UnixMillis) -> Self {
+        let gaps = Gaps::new(charge.max);
         let mut budget = Self { max: charge.max, window_ms: charge.window_ms, at, gaps, expiries: BTreeSet::new() };
         ledger.voted().for_each(|voted| budget.record(voted));
         budget
@@ -105,7 +108,7 @@ impl FreeBudget {
             let still_reserved =
                 ledger.overlapping(range).filter(|(_, v)| self.free_at(v) > self.at).map(|(range, _)| range);
             for free in subtract(range, &merged(still_reserved.collect())) {
-                self.gaps.release(free);
+                self.gaps.mark_free(free);
             }
         }
     }
@@ -114,7 +117,7 @@ impl FreeBudget {
     pub fn view<R: Rng>(
         &self,
         ledger: &BucketLedger,
-        by: &Claimant,
+        claimant: &Claimant,
         search: &BucketSearch<'_>,
         held: impl Iterator<Item = Interval>,
         rng: &mut R,
@@ -122,47 +125,49 @@ impl FreeBudget {
         let charge = search.charge;
         let excluded = merged(held.chain(search.hints.iter().copied()).collect());
         // Use the request's own latest reservation, or else the latest one for the same effect.
-        let own =
-            ledger.own(by).max_by_key(|v| if v.claimant == *by { (true, v.nth.into()) } else { (false, v.last.0) });
-        let previous = own.filter(|voted| {
+        let own_latest = ledger
+            .reservations_of(claimant)
+            .max_by_key(|v| if v.claimant == *claimant { (true, v.nth.into()) } else { (false, v.last_issued_at.0) });
+        let previous = own_latest.filter(|voted| {
             let is_free = |range: &Interval| {
-                self.other_ranges(ledger, by, *range).is_empty() && subtract(*range, &excluded) == [*range]
+                self.other_ranges(ledger, claimant, *range).is_empty() && subtract(*range, &excluded) == [*range]
             };
             voted.intervals.iter().all(is_free) && BucketReservation::new(charge, voted.intervals.clone()).is_ok()
         });
         BucketView {
-            gaps: self.gaps.candidates(&self.own_ranges(ledger, by), &excluded, search.preferred, rng),
+            gaps: self.gaps.candidates(&self.own_ranges(ledger, claimant), &excluded, search.preferred, rng),
             previous: previous.map(|voted| voted.intervals.clone()),
-            replaced: match own {
-                Some(voted) if voted.claimant != *by => {
-                    self.own_ranges(ledger, by).into_iter().flat_map(|range| subtract(range, &excluded)).collect()
+            replaced: match own_latest {
+                Some(voted) if voted.claimant != *claimant => {
+                    self.own_ranges(ledger, claimant).into_iter().flat_map(|range| subtract(range, &excluded)).collect()
                 }
                 _ => Vec::new(),
             },
-            overdrawn: ledger.is_overdrawn(by, self.at, charge.window_ms, charge.max, charge.amount),
+            overdrawn: ledger.is_overdrawn(claimant, self.at, charge.window_ms, charge.max, charge.amount),
         }
     }
 
     /// Returns the time at which the charge will fit if no other request takes the budget. That is the current time if
     /// it already fits.
-    pub fn available_at(&mut self, ledger: &BucketLedger, by: &Claimant, charge: &Charge) -> UnixMillis {
-        let mut freed = self.own_ranges(ledger, by);
-        freed.iter().for_each(|range| self.gaps.release(*range));
+    pub fn available_at(&mut self, ledger: &BucketLedger, claimant: &Claimant, charge: &Charge) -> UnixMillis {
+        let mut freed = self.own_ranges(ledger, claimant);
+        freed.iter().for_each(|range| self.gaps.mark_free(*range));
         let mut at = self.at;
         let mut expiries = self.expiries.iter().copied().peekable();
         for _ in 0..EXPIRIES_MAX {
             let has_budget = self.gaps.sum_of_largest(INTERVALS_MAX) >= charge.amount;
-            if has_budget && !ledger.is_overdrawn(by, at, charge.window_ms, charge.max, charge.amount) {
+            if has_budget && !ledger.is_overdrawn(claimant, at, charge.window_ms, charge.max, charge.amount) {
                 break;
             }
             let Some((next, _)) = expiries.peek().copied() else { break };
             at = next;
             while let Some((_, range)) = expiries.next_if(|(free_at, _)| *free_at == next) {
                 let horizon = horizon_ms(self.window_ms);
-                let still_reserved =
-                    ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && v.last.plus(horizon) > at);
+                let still_reserved = ledger
+                    .overlapping(range)
+                    .filter(|(_, v)| !v.claimant.is_same(claimant) && v.last_issued_at.plus(horizon) > at);
                 for free in subtract(range, &merged(still_reserved.map(|(range, _)| range).collect())) {
-                    self.gaps.release(free);
+                    self.gaps.mark_free(free);
                     freed.push(free);
                 }
             }
@@ -172,19 +177,20 @@ impl FreeBudget {
     }
 
     /// Returns the ranges that only this request has reserved.
-    fn own_ranges(&self, ledger: &BucketLedger, by: &Claimant) -> Vec<Interval> {
-        let live = ledger.own(by).filter(|voted| self.free_at(voted) > self.at);
+    fn own_ranges(&self, ledger: &BucketLedger, claimant: &Claimant) -> Vec<Interval> {
+        let live = ledger.reservations_of(claimant).filter(|voted| self.free_at(voted) > self.at);
         let ranges = live.flat_map(|voted| &voted.intervals);
-        ranges.flat_map(|range| subtract(*range, &merged(self.other_ranges(ledger, by, *range)))).collect()
+        ranges.flat_map(|range| subtract(*range, &merged(self.other_ranges(ledger, claimant, *range)))).collect()
     }
 
-    fn other_ranges(&self, ledger: &BucketLedger, by: &Claimant, range: Interval) -> Vec<Interval> {
-        let others = ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && self.free_at(v) > self.at);
+    fn other_ranges(&self, ledger: &BucketLedger, claimant: &Claimant, range: Interval) -> Vec<Interval> {
+        let others =
+            ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(claimant) && self.free_at(v) > self.at);
         others.map(|(range, _)| range).collect()
     }
 
     fn free_at(&self, voted: &VotedReservation) -> UnixMillis {
-        voted.last.plus(horizon_ms(self.window_ms))
+        voted.last_issued_at.plus(horizon_ms(self.window_ms))
     }
 }
 

@@ -20,14 +20,14 @@ pub struct Holds(Mutex<HeldRanges>);
 /// The ranges held by one session, released on drop.
 pub struct Hold {
     holds: Arc<Holds>,
-    by: Claimant,
+    claimant: Claimant,
     buckets: Vec<BucketId>,
 }
 
 impl Holds {
     /// Holds the ranges in `reservations`, unless another request holds part of them.
-    pub(crate) fn try_hold(self: &Arc<Self>, by: &Claimant, reservations: Option<&Reservations>) -> Option<Hold> {
-        self.reserve(by, |held| {
+    pub(crate) fn try_hold(self: &Arc<Self>, claimant: &Claimant, reservations: Option<&Reservations>) -> Option<Hold> {
+        self.reserve(claimant, |held| {
             let free = reservations.is_none_or(|reservations| {
                 reservations
                     .buckets()
@@ -42,18 +42,18 @@ impl Holds {
     /// Atomically holds the ranges that `choose` picks. `choose` receives the ranges that other requests hold.
     pub(crate) fn reserve(
         self: &Arc<Self>,
-        by: &Claimant,
+        claimant: &Claimant,
         choose: impl FnOnce(&OtherHolds<'_>) -> Option<Option<Reservations>>,
     ) -> Option<(Option<Reservations>, Hold)> {
         let mut held = self.lock();
-        let reservations = choose(&OtherHolds { by, held: &held })?;
+        let reservations = choose(&OtherHolds { claimant, held: &held })?;
         let buckets = reservations.as_ref().map(Reservations::buckets).unwrap_or_default();
         for bucket in buckets {
-            let ranges = bucket.intervals().iter().map(|i| (by.clone(), *i));
+            let ranges = bucket.intervals().iter().map(|i| (claimant.clone(), *i));
             held.entry(bucket.bucket()).or_default().extend(ranges);
         }
         let buckets = buckets.iter().map(tally_domain::BucketReservation::bucket).collect();
-        Some((reservations, Hold { holds: self.clone(), by: by.clone(), buckets }))
+        Some((reservations, Hold { holds: self.clone(), claimant: claimant.clone(), buckets }))
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldRanges> {
@@ -63,7 +63,7 @@ impl Holds {
 
 /// The ranges that other requests hold.
 pub(crate) struct OtherHolds<'a> {
-    by: &'a Claimant,
+    claimant: &'a Claimant,
     held: &'a HeldRanges,
 }
 
@@ -71,7 +71,7 @@ impl OtherHolds<'_> {
     /// The ranges of one limit bucket that other requests hold.
     pub(crate) fn in_bucket(&self, bucket: BucketId) -> impl Iterator<Item = Interval> {
         let ranges = self.held.get(&bucket).into_iter().flatten();
-        ranges.filter(|(by, _)| !by.is_same(self.by)).map(|(_, range)| *range)
+        ranges.filter(|(claimant, _)| !claimant.is_same(self.claimant)).map(|(_, range)| *range)
     }
 }
 
@@ -80,7 +80,7 @@ impl Drop for Hold {
         let mut held = self.holds.lock();
         for bucket in &self.buckets {
             if let Some(ranges) = held.get_mut(bucket) {
-                ranges.retain(|(by, _)| *by != self.by);
+                ranges.retain(|(claimant, _)| *claimant != self.claimant);
                 if ranges.is_empty() {
                     held.remove(bucket);
                 }

@@ -1,5 +1,6 @@
-//! Velocity limits on work that a home node does alone, such as signing with an HSM key, wrapping a key or revealing a PAN. If a limit applies, the home node first needs the votes of a
-//! quorum, including its own. The rules are those of a signing session, without a signer set.
+//! Velocity limits on work that a home node does alone, such as signing with an HSM key, wrapping a key or revealing a
+//! PAN. If a limit applies, the home node first needs the votes of a quorum, including its own. The rules are those of
+//! a signing session, without a signer set.
 //!
 //! [`HomeWork`] is the decision with its charges, which the home node and every voter compute independently.
 //! [`HomeReservation`] adds reservations for exactly these charges. [`Clearance`] is the permission to start.
@@ -207,9 +208,9 @@ impl HomeReservation {
     }
 
     /// Opens a ballot with the home node's own vote, which is already durable.
-    pub fn ballot(self, own: SignedMessage, quorum: Quorum) -> HomeBallot {
+    pub fn ballot(self, own_vote: SignedMessage, quorum: Quorum) -> HomeBallot {
         let Self { task, body } = self;
-        HomeBallot { ballot: Ballot::open(body, task.home.clone(), own, quorum), task }
+        HomeBallot { ballot: Ballot::open(body, task.home.clone(), own_vote, quorum), task }
     }
 }
 
@@ -235,8 +236,8 @@ impl HomeBallot {
     }
 
     /// Records that a voter refuses. Returns whether a quorum is still possible.
-    pub fn refuse(&mut self, voter: NodeName) -> bool {
-        self.ballot.refuse(voter)
+    pub fn record_refusal(&mut self, voter: NodeName) -> bool {
+        self.ballot.record_refusal(voter)
     }
 
     /// Whether a quorum has voted.

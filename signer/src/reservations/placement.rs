@@ -1,5 +1,6 @@
 //! Chooses the ranges of a limit bucket that a leader asks to reserve. The leader uses its own view of the bucket
-//! ([`budget`](super::budget)) and the ranges that refusing voters report. Every voter checks the chosen ranges independently. A bad choice costs a round but never breaks a limit.
+//! ([`budget`](super::budget)) and the ranges that refusing voters report. Every voter checks the chosen ranges
+//! independently. A bad choice costs a round but never breaks a limit.
 //!
 //! Each leader starts in its own partition of the bucket, so that leaders with the same view do not collide. It takes
 //! the first range there that fits. If the partition is full, or after a collision, it picks a position at random. If

@@ -9,7 +9,7 @@ use tally_domain::{Charge, Interval, UnixMillis};
 /// Returns the usage of the charged bucket, from this node's records and the ranges that voters `reported`.
 pub fn bucket_usage(
     charge: &Charge,
-    by: &Claimant,
+    claimant: &Claimant,
     ledger: &BucketLedger,
     reported: &[Interval],
     now: UnixMillis,
@@ -20,7 +20,7 @@ pub fn bucket_usage(
         max: charge.max,
         window_ms: charge.window_ms,
         amount: charge.amount,
-        used: reserved_units(charge, by, ledger, reported, now),
+        used: reserved_units(charge, claimant, ledger, reported, now),
         available_at: None,
     }
 }
@@ -29,25 +29,25 @@ pub fn bucket_usage(
 /// been advanced to `now`.
 pub fn usage_with_forecast(
     charge: &Charge,
-    by: &Claimant,
+    claimant: &Claimant,
     ledger: &BucketLedger,
     budget: &mut FreeBudget,
     now: UnixMillis,
 ) -> BucketSnapshot {
-    let available_at = Some(budget.available_at(ledger, by, charge)).filter(|at| *at > now);
-    BucketSnapshot { available_at, ..bucket_usage(charge, by, ledger, &[], now) }
+    let available_at = Some(budget.available_at(ledger, claimant, charge)).filter(|at| *at > now);
+    BucketSnapshot { available_at, ..bucket_usage(charge, claimant, ledger, &[], now) }
 }
 
 /// Counts the units reserved by other requests: those in this node's records, and any others that voters reported.
 fn reserved_units(
     charge: &Charge,
-    by: &Claimant,
+    claimant: &Claimant,
     ledger: &BucketLedger,
     reported: &[Interval],
     now: UnixMillis,
 ) -> u128 {
-    let held = ledger.reserved_by_others(by, now, charge.window_ms);
-    let others = |range: &Interval| ledger.conflicts(*range, by, now, charge.window_ms);
+    let held = ledger.reserved_by_others(claimant, now, charge.window_ms);
+    let others = |range: &Interval| ledger.conflicts(*range, claimant, now, charge.window_ms);
     let reported: u128 = merged(reported.to_vec())
         .iter()
         .map(|range| subtract(*range, &merged(others(range).collect())))
@@ -66,12 +66,18 @@ mod tests {
     const AT: UnixMillis = UnixMillis(1_795_298_460_000);
     const HOUR_MS: u64 = 3_600_000;
 
-    fn by(n: u8) -> Claimant {
+    fn claimant(n: u8) -> Claimant {
         Claimant::of_intent(&Tenant::parse("acme").unwrap(), RequestId([n; 16]), &Digest([0; 32]))
     }
 
     fn voted(n: u8, nth: u32, from: u128, to: u128, last: UnixMillis) -> VotedReservation {
-        VotedReservation { claimant: by(n), nth, intervals: vec![Interval::new(from, to).unwrap()], first: last, last }
+        VotedReservation {
+            claimant: claimant(n),
+            nth,
+            intervals: vec![Interval::new(from, to).unwrap()],
+            first_issued_at: last,
+            last_issued_at: last,
+        }
     }
 
     #[test]
@@ -81,15 +87,19 @@ mod tests {
         let ledger = |voted| BucketLedger::new(UnixMillis(0), voted);
         let long_ago = AT.minus(horizon_ms(HOUR_MS));
         let plain = ledger(vec![voted(1, 1, 0, 40, AT), voted(2, 1, 50, 60, AT), voted(9, 1, 60, 90, long_ago)]);
-        assert_eq!(bucket_usage(&charge, &by(3), &plain, &[], AT).used, 50);
-        assert_eq!(bucket_usage(&charge, &by(1), &plain, &[], AT).used, 10, "a request's own ranges are not counted");
+        assert_eq!(bucket_usage(&charge, &claimant(3), &plain, &[], AT).used, 50);
+        assert_eq!(
+            bucket_usage(&charge, &claimant(1), &plain, &[], AT).used,
+            10,
+            "a request's own ranges are not counted"
+        );
         let reported = [Interval::new(30, 55).unwrap()];
-        assert_eq!(bucket_usage(&charge, &by(3), &plain, &reported, AT).used, 60);
+        assert_eq!(bucket_usage(&charge, &claimant(3), &plain, &reported, AT).used, 60);
         let again = ledger(vec![voted(1, 1, 0, 40, AT), voted(1, 2, 20, 60, AT)]);
-        assert_eq!(bucket_usage(&charge, &by(3), &again, &[], AT).used, 40, "a request is signed once");
+        assert_eq!(bucket_usage(&charge, &claimant(3), &again, &[], AT).used, 40, "a request is signed once");
 
         let usage = |ledger: &BucketLedger| {
-            usage_with_forecast(&charge, &by(3), ledger, &mut FreeBudget::of(ledger, &charge, AT), AT)
+            usage_with_forecast(&charge, &claimant(3), ledger, &mut FreeBudget::from_ledger(ledger, &charge, AT), AT)
         };
         let has_budget = usage(&plain);
         assert_eq!((has_budget.used, has_budget.available_at), (50, None));

@@ -72,7 +72,8 @@ pub enum ReservationError {
     #[error("the reservations cover more limit buckets than this node charges")]
     ExtraBuckets,
     /// The issue time is too far from this node's clock.
-    #[error("the timestamp of the limit reservations is {} away from this node's clock; check time synchronisation on this node and on the leader, which set the timestamp", format_duration(*.skew_ms))]
+    #[error("the timestamp of the limit reservations is {} away from this node's clock; check time synchronisation \
+         on this node and on the leader, which set the timestamp", format_duration(*.skew_ms))]
     ClockSkew {
         /// The time difference.
         skew_ms: u64,
@@ -121,7 +122,8 @@ pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixM
 
 /// Checks a vote requested from a voter outside the signer set S. The vote must match this node's own admission and
 /// charges. Such a voter enforces the limits and that a request ID names only one intent. It knows the session only
-/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote only once per attempt and once per presignature.
+/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote only once per
+/// attempt and once per presignature.
 ///
 /// A member of S never votes this way. The leader could request any attempt and any material, and so make it contradict
 /// its own vote in the session. The resulting proof would accuse an honest node.
@@ -143,7 +145,7 @@ pub fn check_vote_request(
     let binding = SessionBinding {
         attempt: requested.attempt,
         signers: requested.signers.clone(),
-        nonce: requested.nonce_binding,
+        nonce_binding: requested.nonce_binding,
         session: requested.session,
     };
     let reserved = attach_reservations(permit, requested.reservations.clone(), now)?;
@@ -204,15 +206,15 @@ pub struct BucketConflict {
 /// # Errors
 /// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range in the bucket would be accepted either.
 pub fn find_conflict(
-    by: &Claimant,
+    claimant: &Claimant,
     reservation: &BucketReservation,
     at: UnixMillis,
     ledger: &BucketLedger,
 ) -> Result<Option<BucketConflict>, Refusal> {
-    let (reason, why) = match ledger.evaluate(by, reservation, at) {
+    let (reason, why) = match ledger.evaluate(claimant, reservation, at) {
         Ok(_) => return Ok(None),
         Err(ReservationConflict::Overlap(_)) => {
-            let taken = ledger.occupied_around(by, reservation, at).take(REPORTED_RANGES_MAX).collect();
+            let taken = ledger.occupied_around(claimant, reservation, at).take(REPORTED_RANGES_MAX).collect();
             return Ok(Some(BucketConflict { bucket: reservation.bucket(), taken }));
         }
         Err(why @ ReservationConflict::Pruned) => (Reason::ClockSkew, why),

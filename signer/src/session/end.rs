@@ -29,7 +29,8 @@ impl From<Refusal> for FailedSession {
 pub trait SessionExit {
     /// Puts a ban in force: no message about the key goes to the peer any more, and open sessions with it end.
     fn ban(&self, ban: BanRow);
-    /// Commits the session's last write batch, and removes its [pending-check marker](crate::checks) in the same commit.
+    /// Commits the session's last write batch, and removes its [pending-check marker](crate::checks) in the same
+    /// commit.
     async fn commit_last(&mut self, batch: WriteBatch) -> Result<(), Refusal>;
     /// Retries writing a ban in the background until it succeeds. The session's pending-check marker stays until then.
     fn retry_ban_write(&mut self, ban: BanRow);

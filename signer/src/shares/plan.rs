@@ -1,4 +1,5 @@
-//! The leader's choice of dealers (the old holders that split their shares among the new ones) and of the new epoch, and each member's check of that choice.
+//! The leader's choice of dealers (the old holders that split their shares among the new ones) and of the new epoch,
+//! and each member's check of that choice.
 
 use super::ChangeShares;
 use crate::session::Members;
@@ -19,7 +20,7 @@ pub struct Report {
     /// The active epoch's certificate. It has no votes if the node began with that epoch instead of switching to it.
     pub certificate: Option<EpochCertificate>,
     /// The highest epoch that the reporting node has activated or voted for.
-    pub last: u32,
+    pub highest_epoch: u32,
     /// The record of the share that the node has prepared for the request.
     pub prepared: Option<KeyRecord>,
     /// Whether the node has stored a share of the active epoch.
@@ -36,12 +37,12 @@ impl Report {
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
-    pub fn own(store: &dyn Store, key: &KeyName, request: Option<RequestId>) -> Result<Self, Refusal> {
+    pub fn from_store(store: &dyn Store, key: &KeyName, request: Option<RequestId>) -> Result<Self, Refusal> {
         let Some((Some(holders), share)) = store.key(key)?.map(|row| (row.certificate, row.sealed_share)) else {
             return Ok(Self::default());
         };
         let holders = KeyCertificate::decode(holders.as_slice()).map_err(|_| Reason::Tampered)?;
-        let (mut last, mut prepared) = (holders.claimed().ok_or(Reason::Tampered)?.epoch, None);
+        let (mut last, mut prepared) = (holders.unverified_record().ok_or(Reason::Tampered)?.epoch, None);
         let mut active = EpochCertificate { holders, votes: Vec::new() };
         for row in store.key_epochs(key)? {
             match row.state {
@@ -53,7 +54,13 @@ impl Report {
                 EpochState::Prepared { .. } | EpochState::Discarded | EpochState::Replaced { .. } => {}
             }
         }
-        Ok(Self { certificate: Some(active), last: last.0, prepared, has_share: !share.is_empty(), leads: false })
+        Ok(Self {
+            certificate: Some(active),
+            highest_epoch: last.0,
+            prepared,
+            has_share: !share.is_empty(),
+            leads: false,
+        })
     }
 }
 
@@ -83,7 +90,8 @@ fn epoch_max(now: UnixMillis) -> u32 {
 }
 
 impl ChangeShares {
-    /// Chooses the next step. Departing holders become dealers only if fewer than t remaining holders can deal. Departing holders in `excluded` are never chosen.
+    /// Chooses the next step. Departing holders become dealers only if fewer than t remaining holders can deal.
+    /// Departing holders in `excluded` are never chosen.
     ///
     /// # Errors
     /// `PARTICIPANTS` with the nodes that are waited for; `REPAIR_NEEDED` with the holders that need a repair.
@@ -97,8 +105,8 @@ impl ChangeShares {
     ) -> Result<NextAction, Refusal> {
         let has_reported = |node: &NodeName| reports.contains_key(node);
         require_nodes(self.holders().len(), self.holders(), has_reported)?;
-        require_nodes(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_reported)?;
-        let last = reports.values().map(|report| report.last).filter(|last| *last < epoch_max(now));
+        require_nodes(Quorum::for_roster(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_reported)?;
+        let last = reports.values().map(|report| report.highest_epoch).filter(|last| *last < epoch_max(now));
         let epoch = Epoch(last.fold(self.from.epoch.0, u32::max).saturating_add(1));
         let mut prepared = self.holders().iter().map(|holder| reports.get(holder)?.prepared.as_ref());
         if let Some(first) = prepared.next().flatten().filter(|first| first.epoch >= epoch)
@@ -143,8 +151,8 @@ impl ChangeShares {
             && dealers.iter().all(|dealer| self.from.party(dealer).is_some());
         let numbered = (1..).zip(names).map(|(index, name)| Some((PartyIndex::new(index).ok()?, name)));
         let members = numbered.collect::<Option<BTreeMap<_, _>>>().filter(|_| is_valid).and_then(|names| {
-            let own = *names.iter().find(|(_, name)| *name == me)?.0;
-            Some(Members::new(own, names))
+            let own_index = *names.iter().find(|(_, name)| *name == me)?.0;
+            Some(Members::new(own_index, names))
         });
         members.ok_or_else(|| Refusal::new(Reason::ParameterRange).with("field", "dealers"))
     }

@@ -1,4 +1,5 @@
-//! The session that makes new shares, as one member sees it. The new shares end up *prepared*: stored beside the old ones, but unused until the nodes have voted for their epoch.
+//! The session that makes new shares, as one member sees it. The new shares end up *prepared*: stored beside the old
+//! ones, but unused until the nodes have voted for their epoch.
 //!
 //! ```text
 //! Hello -> Rounds -> (share encrypted and durable) -> report to the leader -> done
@@ -158,7 +159,7 @@ impl SharesSession {
                     Progress::Wait(out) => (out, None),
                     Progress::Done(out, output) => (out, Some(self.seal(output).map_err(SessionError::Fault)?)),
                 };
-                Ok(self.start.members.protocol(&own_echo, out).into_iter().chain(seal).collect())
+                Ok(self.start.members.wrap_protocol_messages(&own_echo, out).into_iter().chain(seal).collect())
             }
             (_, Message::Statement(bytes)) if awaits_record => {
                 let record = KeyRecord::from_bytes(&bytes).map_err(|_| self.violation(&from, "malformed record"))?;
@@ -175,7 +176,7 @@ impl SharesSession {
         let plan = permit.operation().plan(proposal, members);
         let (machine, out) =
             Reshare::start(plan, members.me(), share.as_ref(), session, rng).map_err(SessionError::Fault)?;
-        let mut actions = members.protocol(&wire::echo(&self.hellos), out);
+        let mut actions = members.wrap_protocol_messages(&wire::echo(&self.hellos), out);
         let next = machine.map_or(Stage::Ready, |machine| Stage::Rounds(Box::new(machine)));
         if let Stage::Hello { early } = std::mem::replace(&mut self.stage, next) {
             for (party, message) in early {
@@ -195,7 +196,7 @@ impl SharesSession {
             transcript: output.transcript,
             ..operation.from.clone()
         };
-        let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+        let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
         let (aad, share) = (record.share_aad(&self.start.boot.node), output.share.to_bytes()?);
         self.stage = Stage::Storing(Box::new(record.clone()));
         Ok(Action::Seal(Box::new(SealRequest { id, aad, record, share })))

@@ -30,8 +30,9 @@ impl ClearedPermit<ChangeShares> {
         EpochVote { record: record.clone(), request_id: self.intent().request_id, intent: self.verified().digest() }
     }
 
-    /// Signs this node's vote for the new shares, which the holders have stored but do not use yet. Also returns the write batch that must be durable before it is
-    /// sent. A holder's store rejects the batch unless it has prepared exactly this record.
+    /// Signs this node's vote for the new shares, which the holders have stored but do not use yet. Also returns the
+    /// write batch that must be durable before it is sent. A holder's store rejects the batch unless it has prepared
+    /// exactly this record.
     ///
     /// # Errors
     /// `PARAMETER_RANGE` if the record does not match the client's request.
@@ -87,7 +88,7 @@ impl ClearedPermit<ChangeShares> {
         });
         let has_voted = |node: &NodeName| responses.contains_key(node);
         require_nodes(record.participants.len(), &record.participants, has_voted)?;
-        require_nodes(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
+        require_nodes(Quorum::for_roster(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
         let holders =
             KeyCertificate { signed_records: responses.values().filter_map(|signed| signed.holder.clone()).collect() };
         CertifiedEpoch::verify(
@@ -119,7 +120,7 @@ impl CertifiedEpoch {
     /// roster, and a certificate without votes proves no switch. Such a certificate counts only if more nodes than may
     /// be faulty have that epoch active, or if it has votes and the stored `local_epochs` show that this node voted for
     /// the epoch. The second case is needed because a leader may have sent the certificate to only one node.
-    pub fn newest(key: &KeyName, reports: &Reports, own: &[EpochRow], roster: &Roster) -> Option<Self> {
+    pub fn newest(key: &KeyName, reports: &Reports, local_epochs: &[EpochRow], roster: &Roster) -> Option<Self> {
         let read = |certificate: &EpochCertificate| {
             let record = if certificate.votes.is_empty() {
                 roster.verify_with_history(|past_roster| certificate.holders.verify(past_roster)).ok()?
@@ -130,7 +131,7 @@ impl CertifiedEpoch {
         };
         let reported: Vec<_> = reports.values().filter_map(|report| read(report.certificate.as_ref()?)).collect();
         let has_voted = |record: &KeyRecord| {
-            own.iter().any(|row| row.record == *record && matches!(row.state, EpochState::Voted { .. }))
+            local_epochs.iter().any(|row| row.record == *record && matches!(row.state, EpochState::Voted { .. }))
         };
         let is_proved = |candidate: &&Self| {
             reported.iter().filter(|other| other.record == candidate.record).count()
@@ -169,7 +170,7 @@ impl CertifiedEpoch {
         let (holders, tenant) = (certificate.holders.encode_to_vec(), record.tenant.clone());
         let switch = EpochWrite::Switch { holders, certificate: certificate.encode_to_vec(), at };
         let mut writes = vec![Write::Epoch(Box::new(record), switch)];
-        let Some(vote) = certificate.claimed() else {
+        let Some(vote) = certificate.unverified_vote() else {
             return Ok(Some(WriteBatch {
                 writes,
                 log_entries: vec![boot.log_entry(at, EventBody::KeyActive { certificate: certificate.holders })],

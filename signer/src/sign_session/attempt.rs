@@ -46,22 +46,24 @@ pub(crate) struct OwnVote {
 }
 
 impl OwnVote {
-    /// Binds the presignature whose hash is `nonce` to the request. If it was generated ahead of time (`from_pool`), the write batch
-    /// marks it as spent.
-    pub(crate) fn new(start: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
-        let binding = SessionBinding { attempt: start.attempt, signers: start.members.names(), nonce, session };
-        let body = reservations::vote_body(&start.reserved, &binding);
-        let (signed_vote, mut batch) = reservations::vote(&body, &start.boot, now);
+    /// Binds the presignature whose hash is `nonce` to the request. If it was generated ahead of time (`from_pool`),
+    /// the write batch marks it as spent.
+    pub(crate) fn new(inputs: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
+        let binding =
+            SessionBinding { attempt: inputs.attempt, signers: inputs.members.names(), nonce_binding: nonce, session };
+        let body = reservations::vote_body(&inputs.reserved, &binding);
+        let (signed_vote, mut batch) = reservations::vote(&body, &inputs.boot, now);
         batch.writes.extend(from_pool.then_some(Write::SpendPresignature(nonce)));
         let batch =
-            while_bundle_active(unless_frozen(batch, &start.reserved.permit().subject().intent().key), body.bundle);
+            while_bundle_active(unless_frozen(batch, &inputs.reserved.permit().subject().intent().key), body.bundle);
         Self { body, signed_vote, batch }
     }
 }
 
-/// Builds an attempt's failure. Set `must_abandon` if this member has voted but has not released its partial signature. It then promises never to release one for this attempt.
-pub(crate) fn failure(start: &SignInputs, error: &SessionError, must_abandon: bool, now: UnixMillis) -> Failure {
-    let SignInputs { reserved, boot, members, attempt, .. } = start;
+/// Builds an attempt's failure. Set `must_abandon` if this member has voted but has not released its partial signature.
+/// It then promises never to release one for this attempt.
+pub(crate) fn failure(inputs: &SignInputs, error: &SessionError, must_abandon: bool, now: UnixMillis) -> Failure {
+    let SignInputs { reserved, boot, members, attempt, .. } = inputs;
     let (record, intent) = (reserved.permit().subject().record(), reserved.permit().subject().intent());
     let mut batch = failed_check_batch(error, &record.name, record.epoch, members, boot, now);
     if must_abandon {
@@ -88,14 +90,14 @@ pub fn abandon_batch(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMi
 
 /// Digest of what this member believes the session is for: the session's context before anyone's randomness, and the
 /// presignature if it was made ahead of time.
-pub(crate) fn context_digest(start: &SignInputs, presignature: Option<Digest>) -> Digest {
-    let context = context(start, BTreeMap::new()).id().digest();
+pub(crate) fn context_digest(inputs: &SignInputs, presignature: Option<Digest>) -> Digest {
+    let context = context(inputs, BTreeMap::new()).id().digest();
     presignature
         .map_or(context, |binding| TaggedHash::new("tally/v1/about").field(&context.0).field(&binding.0).finish())
 }
 
-pub(super) fn context(start: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
-    let subject = start.reserved.permit().subject();
+pub(super) fn context(inputs: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
+    let subject = inputs.reserved.permit().subject();
     let (intent, record) = (subject.intent(), subject.record());
     SessionContext {
         protocol: Protocol::Sign,
@@ -104,13 +106,13 @@ pub(super) fn context(start: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>
         key: record.name.clone(),
         epoch: record.epoch,
         threshold: record.threshold,
-        parties: start.members.pairs(),
+        parties: inputs.members.pairs(),
         tenant: intent.tenant.clone(),
         request: intent.request_id,
-        attempt: start.attempt,
+        attempt: inputs.attempt,
         digest: subject.digest_to_sign(),
         path: intent.path.clone(),
-        bundle: decision_digest(&start.reserved),
+        bundle: decision_digest(&inputs.reserved),
         nonces,
     }
 }

@@ -19,7 +19,7 @@ const EARLY_MAX: usize = 4;
 /// The session's current stage. Each stage holds only what it needs, and the one-time material moves between stages by
 /// value.
 pub(super) enum Stage {
-    Hello { about: Digest, hellos: BTreeMap<PartyIndex, [u8; 32]>, presigned: Option<Presigned> },
+    Hello { expected_context: Digest, hellos: BTreeMap<PartyIndex, [u8; 32]>, presigned: Option<Presigned> },
     Offline { session: SessionId, echo: Digest, machine: BatchOffline },
     PersistingVote { id: PersistId, body: VoteBody, signed_vote: SignedMessage, presignatures: Presignatures },
     Voting { ballot: Ballot, presignatures: Presignatures },
@@ -67,14 +67,14 @@ impl Stage {
             Self::Combining { .. } => (3, true),
             Self::PersistingResult { .. } | Self::Ended => (4, false),
         };
-        match kind(message).cmp(&at.0) {
+        match stage_index(message).cmp(&at.0) {
             Ordering::Equal if !at.1 => Ordering::Greater,
             other => other,
         }
     }
 }
 
-fn kind(message: &Message) -> u8 {
+fn stage_index(message: &Message) -> u8 {
     match message {
         Message::Hello { .. } | Message::Commitments { .. } | Message::Stocked => 0,
         Message::Protocol { .. } => 1,
@@ -101,7 +101,7 @@ impl EarlyMessages {
     pub(super) fn next_for(&mut self, expected: Option<u8>) -> Option<(PartyIndex, Message)> {
         let expected = expected?;
         self.0.iter_mut().find_map(|(party, queue)| {
-            let at = queue.iter().position(|m| kind(m) == expected)?;
+            let at = queue.iter().position(|m| stage_index(m) == expected)?;
             queue.remove(at).map(|m| (*party, m))
         })
     }

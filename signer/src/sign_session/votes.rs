@@ -32,7 +32,7 @@ impl SignSession {
     /// Whether the session waits for a quorum now, and for whom.
     pub fn awaits_quorum(&self) -> Option<QuorumWait> {
         let Stage::Voting { ballot, .. } = &self.stage else { return None };
-        let waits = ballot.missing().is_empty() && !ballot.missing_voters().is_empty();
+        let waits = ballot.missing_signers().is_empty() && !ballot.missing_voters().is_empty();
         waits.then_some(if self.leads() { QuorumWait::ForVoters } else { QuorumWait::ForLeader })
     }
 
@@ -67,7 +67,7 @@ impl SignSession {
     }
 
     pub(super) fn quorum(&self) -> tally_domain::Quorum {
-        tally_domain::Quorum::of(self.start.bundle.roster())
+        tally_domain::Quorum::for_roster(self.start.bundle.roster())
     }
 
     /// Handles the answer of a voter outside S, on the leader. The answer is buffered while the leader's own vote is
@@ -87,7 +87,8 @@ impl SignSession {
         }
     }
 
-    /// Counts the vote of a voter outside S. Once there are enough votes, the leader forwards them to the members. Later votes are dropped.
+    /// Counts the vote of a voter outside S. Once there are enough votes, the leader forwards them to the members.
+    /// Later votes are dropped.
     fn on_outside_vote(
         &mut self,
         vote: SignedMessage,
@@ -111,7 +112,7 @@ impl SignSession {
     /// another range of the limit bucket.
     fn on_voter_refusal(&mut self, voter: NodeName, why: Refusal) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
-        if ballot.missing_voters().is_empty() || ballot.refuse(voter) {
+        if ballot.missing_voters().is_empty() || ballot.record_refusal(voter) {
             return Ok(Vec::new());
         }
         // If voters are unreachable, name all of them.
@@ -163,7 +164,7 @@ impl SignSession {
     }
 
     pub(super) fn waiting_for_votes(&self, ballot: &Ballot) -> (&'static str, Vec<NodeName>) {
-        match ballot.missing() {
+        match ballot.missing_signers() {
             missing if !missing.is_empty() => (self.stage.name(), missing),
             // Members receive outside votes only from the leader.
             _ if !self.leads() => (QUORUM, vec![self.start.leader.clone()]),

@@ -81,8 +81,9 @@ impl CertifiedKey {
     }
 }
 
-/// Returns the record with the highest epoch that more than f sync sources report, where f is the number of faulty nodes that the roster tolerates. Failing that, returns the only
-/// record for which any source has a certificate, if more than f current machines report it or have signed it.
+/// Returns the record with the highest epoch that more than f sync sources report, where f is the number of faulty
+/// nodes that the roster tolerates. Failing that, returns the only record for which any source has a certificate, if
+/// more than f current machines report it or have signed it.
 fn select_record<'a>(reported: &'a [SyncedKeyName], bundle: &Bundle) -> Option<(&'a SyncedKeyName, CertifiedKey)> {
     let roster = bundle.roster();
     let faulty = usize::from(roster.tolerance.faulty);

@@ -8,7 +8,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::inherited::{InheritedRequest, Objection};
+use tally_domain::inherited::{InheritedRequest, RejectionOrCancellation};
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
@@ -53,7 +53,10 @@ pub(super) fn decode_page(
     }
     let skew_ms = page.time_ms.abs_diff(now.0);
     if skew_ms > PAGE_SKEW_MAX_MS {
-        let detail = format!("the clocks of this node and its sync source are {} apart; check time synchronisation on both", format_duration(skew_ms));
+        let detail = format!(
+            "the clocks of this node and its sync source are {} apart; check time synchronisation on both",
+            format_duration(skew_ms)
+        );
         return Err(Refusal::new(Reason::ClockSkew).with("node", progress.sync_source.as_str()).with("detail", detail));
     }
     let latest = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
@@ -99,12 +102,13 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMill
         let (name, sync_source) = (KeyName::parse(&name).ok()?, progress.sync_source.clone());
         writes.push(StateSyncWrite::Name(SyncedKeyName { name, sync_source, record, certificate, intent }));
     }
-    let named_bucket = page.buckets.into_iter().filter_map(named_bucket).map(Write::NameBucket);
-    Some(writes.into_iter().map(Write::StateSync).chain(named_bucket).collect())
+    let bucket_names = page.buckets.into_iter().filter_map(named_bucket).map(Write::NameBucket);
+    Some(writes.into_iter().map(Write::StateSync).chain(bucket_names).collect())
 }
 
-/// Verifies a request's objection: an approver's rejection or the client's cancellation. An objection whose signature does not verify may be from an approver or key that has since left the bundle. It is
-/// still final, so the request ID is blocked without naming who objected.
+/// Verifies a request's objection: an approver's rejection or the client's cancellation. An objection whose signature
+/// does not verify may be from an approver or key that has since left the bundle. It is still final, so the request ID
+/// is blocked without naming who objected.
 fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedRequest {
     let Some(objection) = &inherited.objection else { return inherited };
     let reported = inherited.intent.map(|intent| (inherited.request, intent));
@@ -116,7 +120,11 @@ fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedReq
 }
 
 /// The request and intent that an objection is signed for.
-fn signed_for(objection: &Objection, inherited: &InheritedRequest, bundle: &Bundle) -> Option<(RequestId, Digest)> {
+fn signed_for(
+    objection: &RejectionOrCancellation,
+    inherited: &InheritedRequest,
+    bundle: &Bundle,
+) -> Option<(RequestId, Digest)> {
     let envelope = Envelope::decode(objection.envelope.as_slice()).ok()?;
     if let Some(approver) = &objection.rejected_by {
         let signed = Approval::verify(&envelope, &bundle.keys_of(approver)?).ok()?;
@@ -133,12 +141,12 @@ fn decode_reservation(reservation: &Reservation, latest: UnixMillis) -> Option<V
     let ascending = intervals.is_sorted_by(|a, b| a.to() < b.from());
     let is_valid =
         ascending && (1..=INTERVALS_MAX).contains(&intervals.len()) && reservation.first_ms <= reservation.last_ms;
-    let by = Claimant {
+    let claimant = Claimant {
         exclusion_key: Digest::from_slice(&reservation.exclusion_key)?,
         request: RequestId::from_slice(&reservation.request)?,
     };
     let [first, last] = [reservation.first_ms, reservation.last_ms].map(|ms| UnixMillis(ms).min(latest));
-    is_valid.then_some(VotedReservation { claimant: by, nth: 1, intervals, first, last })
+    is_valid.then_some(VotedReservation { claimant, nth: 1, intervals, first_issued_at: first, last_issued_at: last })
 }
 
 /// Returns a limit bucket's name, if the name hashes to the bucket's ID.

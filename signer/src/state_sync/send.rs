@@ -1,12 +1,12 @@
-//! The sync source's side of state sync, which sends this node's request IDs, limit reservations, key names, freezes and retirements page by page. The source keeps no state
-//! between pages and continues to vote. All its votes under the old roster were on disk before the first page, and none
-//! of those rows is lost between pages.
+//! The sync source's side of state sync, which sends this node's request IDs, limit reservations, key names, freezes
+//! and retirements page by page. The source keeps no state between pages and continues to vote. All its votes under the
+//! old roster were on disk before the first page, and none of those rows is lost between pages.
 
 use super::page::{Bucket, KeyEntry, Page, Reservation};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tally_domain::approval::Verdict;
-use tally_domain::inherited::{InheritedRequest, OBJECTION_MAX_BYTES, Objection};
+use tally_domain::inherited::{InheritedRequest, OBJECTION_MAX_BYTES, RejectionOrCancellation};
 use tally_domain::reservation::VotedReservation;
 use tally_domain::roster::Roster;
 use tally_domain::vote::VoteBody;
@@ -115,7 +115,7 @@ fn read_section(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) 
             let after = after.map(RequestKey::parse).transpose()?;
             let rows = store.list_request_ids(after.as_ref().map(|(tenant, id)| (tenant, id)), limit)?;
             let last = fill(&mut page.requests, rows, |row| {
-                Ok(commitments(store, row)?.map(|inherited| inherited.to_bytes()))
+                Ok(request_state(store, row)?.map(|inherited| inherited.to_bytes()))
             })?;
             last.map_or(InheritedRequests(None), |row| Requests(Some(RequestKey::new(&row.tenant, row.request))))
         }
@@ -199,8 +199,9 @@ fn fill_sorted<K: Ord>(
     Ok(fill(page, rows, |(_, bytes)| Ok(Some(bytes.clone())))?.map(|(key, _)| key))
 }
 
-/// Returns the state of a request that a new machine must respect: its intent, completion, last attempt, and any rejection or cancellation. A request ID that it has only refused does not bind other nodes.
-fn commitments(store: &dyn Store, row: &RequestIdRow) -> Result<Option<InheritedRequest>, Refusal> {
+/// Returns the state of a request that a new machine must respect: its intent, completion, last attempt, and any
+/// rejection or cancellation. A request ID that it has only refused does not bind other nodes.
+fn request_state(store: &dyn Store, row: &RequestIdRow) -> Result<Option<InheritedRequest>, Refusal> {
     let (tenant, request) = (&row.tenant, &row.request);
     let mut inherited =
         InheritedRequest { completed: row.completed, ..InheritedRequest::new(tenant.clone(), *request, row.intent) };
@@ -217,8 +218,10 @@ fn commitments(store: &dyn Store, row: &RequestIdRow) -> Result<Option<Inherited
     let verdicts = store.approvals(tenant, request)?;
     let has_verdicts = !verdicts.is_empty();
     inherited.objection = match verdicts.into_iter().find(|row| row.verdict == Verdict::Reject) {
-        Some(row) => Some(Objection { rejected_by: Some(row.approver), envelope: row.envelope }),
-        None => store.cancellation(tenant, request)?.map(|row| Objection { rejected_by: None, envelope: row.envelope }),
+        Some(row) => Some(RejectionOrCancellation { rejected_by: Some(row.approver), envelope: row.envelope }),
+        None => store
+            .cancellation(tenant, request)?
+            .map(|row| RejectionOrCancellation { rejected_by: None, envelope: row.envelope }),
     };
     if inherited.objection.as_ref().is_some_and(|objection| objection.envelope.len() > OBJECTION_MAX_BYTES) {
         return Ok(Some(inherited.barred()));
@@ -233,8 +236,8 @@ fn reservation((bucket, voted): &(BucketId, VotedReservation)) -> Reservation {
         exclusion_key: voted.claimant.exclusion_key.0.to_vec(),
         request: voted.claimant.request.0.to_vec(),
         intervals: voted.intervals.iter().map(|range| range.to_bytes()).collect(),
-        first_ms: voted.first.0,
-        last_ms: voted.last.0,
+        first_ms: voted.first_issued_at.0,
+        last_ms: voted.last_issued_at.0,
     }
 }
 

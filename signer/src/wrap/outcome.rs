@@ -42,16 +42,16 @@ impl WrapInProgress {
     /// Accepts the ciphertext from the HSM.
     pub fn with_ciphertext(self, sealed: Vec<u8>) -> WrapOutcome {
         let wrapped = WrappedKey { label: self.label.clone(), sealed }.to_bytes();
-        let blob = Digest::of(&wrapped);
-        self.finish(wrapped, blob)
+        let wrapped_digest = Digest::of(&wrapped);
+        self.finish(wrapped, wrapped_digest)
     }
 
     /// Checks the plaintext that the HSM has decrypted. A repeated call needs only this check, because its outcome is
     /// already durable.
     ///
     /// # Errors
-    /// `INTERNAL` if the plaintext's length differs from that in the wrapped data's label (its header), which the HSM authenticated and the rules
-    /// evaluated.
+    /// `INTERNAL` if the plaintext's length differs from that in the wrapped data's label (its header), which the HSM
+    /// authenticated and the rules evaluated.
     pub fn check(&self, plaintext: &SecretBytes) -> Result<(), Refusal> {
         if plaintext.len() == usize::from(self.label.bytes) { Ok(()) } else { Err(Reason::Bug.into()) }
     }
@@ -62,14 +62,14 @@ impl WrapInProgress {
     /// As [`WrapInProgress::check`].
     pub fn verified(self, plaintext: &SecretBytes) -> Result<WrapOutcome, Refusal> {
         self.check(plaintext)?;
-        let WrapCall::Unwrap { blob } = self.call else { return Err(Reason::Bug.into()) };
-        Ok(self.finish(Vec::new(), blob))
+        let WrapCall::Unwrap { blob: wrapped_digest } = self.call else { return Err(Reason::Bug.into()) };
+        Ok(self.finish(Vec::new(), wrapped_digest))
     }
 
-    fn finish(self, wrapped: Vec<u8>, blob: Digest) -> WrapOutcome {
+    fn finish(self, wrapped: Vec<u8>, wrapped_digest: Digest) -> WrapOutcome {
         let (task, version) = (self.work.task(), self.label.number.0);
         let result = WrapResult { wrapped, version, rule: task.rule.clone(), home: task.home.to_string() };
-        WrapOutcome { result: result.encode_to_vec(), blob, in_progress: self }
+        WrapOutcome { result: result.encode_to_vec(), wrapped_digest, in_progress: self }
     }
 }
 
@@ -79,7 +79,7 @@ impl WrapInProgress {
 pub struct WrapOutcome {
     in_progress: WrapInProgress,
     result: Vec<u8>,
-    blob: Digest,
+    wrapped_digest: Digest,
 }
 
 impl WrapOutcome {
@@ -97,7 +97,7 @@ impl WrapOutcome {
             kek: label.kek.clone(),
             number: label.number,
             from: *from,
-            blob: self.blob,
+            blob: self.wrapped_digest,
         });
         unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &label.kek)
     }

@@ -61,7 +61,7 @@ proptest! {
     #[test]
     fn leaders_incremental_view_matches_a_full_scan(events in events(), max in 100..900u128, seed in any::<u64>()) {
         let mut ledger = BucketLedger::default();
-        let mut budget = FreeBudget::of(&ledger, &charge(max, WINDOW, 1), NOW);
+        let mut budget = FreeBudget::from_ledger(&ledger, &charge(max, WINDOW, 1), NOW);
         let mut rng = StdRng::seed_from_u64(seed);
         let mut now = NOW;
         for event in events {
@@ -118,8 +118,13 @@ fn gap_sampling_includes_the_longest_gaps_and_picks_the_rest_at_random() {
         let charge = charge(max, WINDOW, amount);
         let mut rng = StdRng::seed_from_u64(seed);
         let search = BucketSearch { charge: &charge, preferred: None, hints: &[] };
-        let view =
-            FreeBudget::of(&ledger, &charge, NOW).view(&ledger, &claimant(9), &search, std::iter::empty(), &mut rng);
+        let view = FreeBudget::from_ledger(&ledger, &charge, NOW).view(
+            &ledger,
+            &claimant(9),
+            &search,
+            std::iter::empty(),
+            &mut rng,
+        );
         assert!(view.gaps().len() < 200);
         find_ranges(&charge, view.gaps(), None, &mut rng)
     };

@@ -98,7 +98,7 @@ fn requests_for_the_same_one_time_payment_are_charged_its_largest_amount() {
     assert_eq!(ledger.reserved_by_others(&claimant(5), NOW, WINDOW), 6);
     // Each request has its own three reservations. Other claimants are excluded from a range until its last reservation
     // expires.
-    assert_eq!(ledger.own(&claimant(1)).map(|v| v.nth).collect::<Vec<_>>(), [1, 1, 1]);
+    assert_eq!(ledger.reservations_of(&claimant(1)).map(|v| v.nth).collect::<Vec<_>>(), [1, 1, 1]);
     let late = NOW.plus(horizon_ms(WINDOW) + 6);
     assert_eq!(
         vote(&mut ledger, 5, &reservation(10, WINDOW, &[(1, 2)]), late),
@@ -120,8 +120,8 @@ fn request_may_reserve_three_times_and_renew_without_limit() {
     }
     assert_eq!(ledger.len(), RESERVATIONS_MAX);
     let stored = ledger.voted().find(|v| v.intervals == [range(10, 15)]).unwrap();
-    assert_eq!((stored.first, stored.last), (NOW, NOW.plus(19)));
-    let own: Vec<_> = ledger.own(&claimant(1)).map(|v| v.nth).collect();
+    assert_eq!((stored.first_issued_at, stored.last_issued_at), (NOW, NOW.plus(19)));
+    let own: Vec<_> = ledger.reservations_of(&claimant(1)).map(|v| v.nth).collect();
     assert_eq!(own, [1, 2, 3]);
 }
 

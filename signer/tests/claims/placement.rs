@@ -39,7 +39,7 @@ proptest! {
         let begin = begin.map(|(from, units)| range(from, from + units));
         let ledger = ledger(&occupied, None);
         let search = BucketSearch { charge: &charge, preferred: begin, hints: &[] };
-        let view = FreeBudget::of(&ledger, &charge, NOW).view(&ledger, &claimant(ME), &search, std::iter::empty(), &mut rng);
+        let view = FreeBudget::from_ledger(&ledger, &charge, NOW).view(&ledger, &claimant(ME), &search, std::iter::empty(), &mut rng);
         let found = find_ranges(&charge, view.gaps(), begin, &mut rng);
         let taken = taken(max, &occupied);
         let free_lengths = free_lengths(&taken);
@@ -71,7 +71,8 @@ const ME: u8 = 200;
 
 /// Builds a bucket with one other request for each range in `taken`, and the searching request's `own` ranges.
 fn ledger(taken: &[Interval], own: Option<&[Interval]>) -> BucketLedger {
-    let voted = |by, intervals| VotedReservation { claimant: by, nth: 1, intervals, first: NOW, last: NOW };
+    let voted =
+        |by, intervals| VotedReservation { claimant: by, nth: 1, intervals, first_issued_at: NOW, last_issued_at: NOW };
     let others = (0_u64..).zip(taken).map(|(n, range)| {
         let mut request = [0; 16];
         request[..8].copy_from_slice(&n.to_be_bytes());
@@ -92,7 +93,7 @@ fn placed_with_holds(
     seed: u64,
 ) -> Result<Option<Reservations>, BudgetExhausted> {
     let view_bucket = |search: &BucketSearch<'_>, rng: &mut StdRng| {
-        let free_lengths = FreeBudget::of(ledger, search.charge, NOW);
+        let free_lengths = FreeBudget::from_ledger(ledger, search.charge, NOW);
         Ok::<_, Infallible>(free_lengths.view(ledger, &claimant(ME), search, held.iter().copied(), rng))
     };
     budget_search.find_budget(view_bucket, NOW, &mut StdRng::seed_from_u64(seed)).unwrap()
@@ -180,9 +181,20 @@ fn voter_hints_beyond_the_maximum_are_ignored() {
 #[test]
 fn resent_payment_reuses_the_earlier_reservation_before_reserving_more() {
     let held = [range(40, 50), range(70, 75)];
-    let before = VotedReservation { claimant: resent(ME, 3), nth: 1, intervals: held.to_vec(), first: NOW, last: NOW };
-    let other =
-        VotedReservation { claimant: claimant(4), nth: 1, intervals: vec![range(75, 90)], first: NOW, last: NOW };
+    let before = VotedReservation {
+        claimant: resent(ME, 3),
+        nth: 1,
+        intervals: held.to_vec(),
+        first_issued_at: NOW,
+        last_issued_at: NOW,
+    };
+    let other = VotedReservation {
+        claimant: claimant(4),
+        nth: 1,
+        intervals: vec![range(75, 90)],
+        first_issued_at: NOW,
+        last_issued_at: NOW,
+    };
     let ledger = BucketLedger::new(UnixMillis(0), vec![before, other]);
     let of = |amount, seed| placed(&BudgetSearch::new(&[charge(1_000, HOUR, amount)]), &ledger, seed);
     for seed in 0..20 {

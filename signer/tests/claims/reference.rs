@@ -16,7 +16,7 @@ pub struct Reference {
 }
 
 pub fn is_near(v: &VotedReservation, at: UnixMillis, horizon: u64) -> bool {
-    at.0.saturating_sub(v.last.0) < horizon && v.first.0.saturating_sub(at.0) < horizon
+    at.0.saturating_sub(v.last_issued_at.0) < horizon && v.first_issued_at.0.saturating_sub(at.0) < horizon
 }
 
 impl Reference {
@@ -51,7 +51,11 @@ impl Reference {
         }
         let own: Vec<_> = self.voted.iter().filter(|v| v.claimant == *by).collect();
         if let Some(again) = own.iter().find(|v| v.intervals == reservation.intervals()) {
-            return Ok(VotedReservation { first: again.first.min(at), last: again.last.max(at), ..(*again).clone() });
+            return Ok(VotedReservation {
+                first_issued_at: again.first_issued_at.min(at),
+                last_issued_at: again.last_issued_at.max(at),
+                ..(*again).clone()
+            });
         }
         if own.len() >= RESERVATIONS_MAX {
             return Err(ReservationConflict::TooMany);
@@ -61,8 +65,8 @@ impl Reference {
             claimant: by.clone(),
             nth,
             intervals: reservation.intervals().to_vec(),
-            first: at,
-            last: at,
+            first_issued_at: at,
+            last_issued_at: at,
         })
     }
 
@@ -77,8 +81,10 @@ impl Reference {
     }
 
     fn store(&mut self, voted: VotedReservation, window: u64) {
-        self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last, window).0);
-        self.voted.retain(|v| (&v.claimant, v.nth) != (&voted.claimant, voted.nth) && v.last.0 >= self.pruned_before);
+        self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last_issued_at, window).0);
+        self.voted.retain(|v| {
+            (&v.claimant, v.nth) != (&voted.claimant, voted.nth) && v.last_issued_at.0 >= self.pruned_before
+        });
         self.voted.push(voted);
     }
 }
@@ -170,7 +176,7 @@ proptest! {
         for (by, last, length) in reservations {
             let nth = u32::try_from(voted.len()).unwrap();
             let last = NOW.plus(last);
-            voted.push(VotedReservation { claimant: claimant(by), nth, intervals: vec![range(0, u128::MAX - length)], first: last, last });
+            voted.push(VotedReservation { claimant: claimant(by), nth, intervals: vec![range(0, u128::MAX - length)], first_issued_at: last, last_issued_at: last });
         }
         let ledger = BucketLedger::new(UnixMillis(0), voted.clone());
         let reference = Reference { voted, pruned_before: 0 };

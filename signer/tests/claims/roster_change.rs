@@ -82,7 +82,7 @@ fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
 /// counterexample. Across two changes, the restored machine is modelled as another malicious one, which covers all its
 /// behaviours.
 fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<usize, String> {
-    let quorums: Vec<_> = rosters.iter().map(|roster| quorum_set(&Quorum::of(roster))).collect();
+    let quorums: Vec<_> = rosters.iter().map(|roster| quorum_set(&Quorum::for_roster(roster))).collect();
     let (joiners, sync_early) = (joiners(rosters, fault), fault == Fault::ToldTooEarly);
     let model = Model { quorums: quorums.clone(), joiners, excludes, malicious: 0, restored: None, sync_early };
     let Tolerance { faulty, restored } = rosters[0].tolerance;
@@ -128,7 +128,10 @@ fn join_and_leave(first: &[(usize, u8)], at_once: usize, nodes_max: usize) -> [u
     for &(n, faulty) in first {
         for steps in steps(at_once).flat_map(|one| steps(1).map(move |two| [one, two])) {
             let rosters = rosters(n, (faulty, 0), &steps);
-            if !rosters.iter().all(|r| (2..=nodes_max).contains(&r.nodes.len()) && Quorum::of(r).spare().is_some()) {
+            if !rosters
+                .iter()
+                .all(|r| (2..=nodes_max).contains(&r.nodes.len()) && Quorum::for_roster(r).spare().is_some())
+            {
                 continue;
             }
             let found = search(&rosters, ONE_UNIT, Fault::None);

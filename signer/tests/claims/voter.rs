@@ -64,7 +64,8 @@ fn reservation_issue_time_must_be_within_the_clock_tolerance() {
     assert_eq!(refusal.reason, Reason::ClockSkew);
     assert_eq!(
         refusal.metadata["detail"],
-        "the timestamp of the limit reservations is 1 day away from this node's clock; check time synchronisation on this node and on the leader, which set the timestamp"
+        "the timestamp of the limit reservations is 1 day away from this node's clock; check time synchronisation on \
+         this node and on the leader, which set the timestamp"
     );
 }
 

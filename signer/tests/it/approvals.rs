@@ -79,7 +79,7 @@ fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
     let binding = SessionBinding {
         attempt: Attempt(1),
         signers: vec![name(0), name(1)],
-        nonce: Digest([1; 32]),
+        nonce_binding: Digest([1; 32]),
         session: Digest([2; 32]),
     };
     let body = vote_body(&attach_reservations(permit, None, NOW).unwrap(), &binding);

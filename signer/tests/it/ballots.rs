@@ -14,7 +14,7 @@ fn body(w: &World) -> VoteBody {
     let binding = SessionBinding {
         attempt: Attempt(2),
         signers: vec![name(0), name(1)],
-        nonce: Digest([1; 32]),
+        nonce_binding: Digest([1; 32]),
         session: Digest([2; 32]),
     };
     vote_body(&unlimited(&permit), &binding)
@@ -33,9 +33,9 @@ fn votes_of_all_session_signers_form_a_quorum_certificate() {
     let w = World::new();
     let roster = w.bundle.roster();
     let mut ballot = ballot(&w);
-    assert_eq!(ballot.missing(), [name(1)]);
+    assert_eq!(ballot.missing_signers(), [name(1)]);
     ballot.add(&name(1), vote_by(&w.boots[1], &body(&w)), roster).unwrap();
-    assert_eq!(ballot.missing(), []);
+    assert_eq!(ballot.missing_signers(), []);
     let certified = ballot.close(NOW).unwrap();
     assert_eq!(*certified.body(), body(&w));
     assert_eq!(certified.certificate().open(roster), Ok(body(&w)));
@@ -75,7 +75,7 @@ fn certificate_requires_every_vote() {
     // The same vote again counts once.
     let mut again = ballot(&w);
     again.add(&name(0), vote_by(&w.boots[0], &body(&w)), w.bundle.roster()).unwrap();
-    assert_eq!(again.missing(), [name(1)]);
+    assert_eq!(again.missing_signers(), [name(1)]);
     assert_eq!(again.close(NOW).err(), Some(BallotError::Missing));
 }
 
@@ -100,7 +100,7 @@ fn vote_for_a_different_body_is_rejected_and_the_fault_is_attributed() {
         let mut ballot = ballot(&w);
         let refused = ballot.add(&name(1), vote_by(&w.boots[1], &other), w.bundle.roster());
         assert_eq!(refused, Err(BadVote::Differs { self_contradictory }), "{other:?}");
-        assert_eq!(ballot.missing(), [name(1)]);
+        assert_eq!(ballot.missing_signers(), [name(1)]);
     }
 }
 

@@ -21,7 +21,7 @@ fn leaves(n: u64, of: &str) -> Vec<Digest> {
 fn log(w: &World, leaves: &[Digest]) -> (Checkpoint, String) {
     let mut frontier = Frontier::new();
     leaves.iter().for_each(|leaf| frontier.append(*leaf));
-    let log = Checkpoint::of(&w.bundle.roster().cluster, &name(0), &frontier);
+    let log = Checkpoint::from_frontier(&w.bundle.roster().cluster, &name(0), &frontier);
     let origin = origin(&w.bundle.roster().cluster, &name(0));
     let note = log.with_signature(&origin, &w.identity(0).verifying_key(), &w.identity(0).sign(&log.unsigned_note()));
     (log, note)
@@ -184,7 +184,7 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
 
 #[test]
 fn restored_node_resumes_once_accepted_by_the_peers_ahead_of_it_or_a_majority() {
-    let peer = |ahead, has_accepted| PeerRecord { ahead, has_accepted, ..PeerRecord::default() };
+    let peer = |ahead, has_accepted| PeerRecord { has_seen_lost_state: ahead, has_accepted, ..PeerRecord::default() };
     let (ahead, has_accepted, silent) = (peer(true, false), peer(false, true), peer(false, false));
     let may = |peers: &[&PeerRecord]| may_resume(peers.iter().copied(), peers.len() + 1);
     assert!(may(&[&silent, &silent]) && may(&[&has_accepted, &has_accepted]) && may(&[&ahead, &has_accepted]));

@@ -125,7 +125,7 @@ fn no_write_batch_of_a_frozen_kek_is_committed() {
         started(call(&w, &wrap_intent(&w, opening), AttachedData::Wrapped(blob(label(1))), None, &none).unwrap());
     assert_guarded(&in_progress.verified(&SecretBytes::new(vec![9; 32])).unwrap().batch(boot, NOW));
 
-    let made = GeneratedKek { check_value: KeyCheckValue([3; 3]), transfer: None };
+    let made = GeneratedKek { check_value: KeyCheckValue([3; 3]), wrapped_for_standby: None };
     for (operation, state) in changes() {
         let permit = change(&w, operation, state, &none).unwrap().start_uncharged().unwrap();
         assert_guarded(&match permit.operation().plan {

@@ -125,7 +125,7 @@ fn ballot_ends_when_it_expires_or_cannot_reach_a_quorum() {
     let expires_at = NOW.plus(CERTIFICATE_TTL_MS);
     assert!(ballot(&w, &[1, 2]).close(expires_at).is_ok());
     assert_eq!(ballot(&w, &[1, 2]).close(expires_at.plus(1)).err(), Some(BallotError::Expired));
-    assert!(!ballot(&w, &[1]).refuse(name(2)), "three of three must vote");
+    assert!(!ballot(&w, &[1]).record_refusal(name(2)), "three of three must vote");
     let mut ballot = ballot(&w, &[]);
     for other in [reserved(&w, 2, 1, 0), reserved(&w, 1, 2, 0), reserved(&w, 1, 1, 1)] {
         assert!(ballot.add(vote_by(&w, 1, other.body()), w.bundle.roster()).is_err());
@@ -186,7 +186,7 @@ fn session_vote(w: &World, signers: &[usize]) -> VoteBody {
         tally_signer::reservations::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
     let (nonce, session) = (Digest([1; 32]), Digest([2; 32]));
     let signers = signers.iter().map(|i| name(*i)).collect();
-    vote_body(&reserved, &SessionBinding { attempt: Attempt(1), signers, nonce, session })
+    vote_body(&reserved, &SessionBinding { attempt: Attempt(1), signers, nonce_binding: nonce, session })
 }
 
 #[test]

@@ -351,7 +351,7 @@ fn kek_changes_respect_version_states_and_the_minimum_delay() {
     assert_eq!(reason(change(&w, KekChange::Disable(KekNumber(2)), &two_versions())), Reason::PolicyDenied);
 
     let permit = change(&w, KekChange::Rotate, &two_versions()).unwrap();
-    let made = GeneratedKek { check_value: KeyCheckValue([3; 3]), transfer: None };
+    let made = GeneratedKek { check_value: KeyCheckValue([3; 3]), wrapped_for_standby: None };
     let third = new_version(next, KekId([3; 16]), &made, NOW);
     let batch = permit.start_uncharged().unwrap().batch(&third, Some(vec![1]), &w.boots[0], NOW);
     assert!(matches!(&batch.writes[1], Write::Kek(KekWrite::Put { version, .. }) if *version == third));

@@ -38,7 +38,7 @@ fn binding(attempt: u32) -> SessionBinding {
     SessionBinding {
         attempt: Attempt(attempt),
         signers: vec![name(0), name(1)],
-        nonce: Digest([1; 32]),
+        nonce_binding: Digest([1; 32]),
         session: Digest([2; 32]),
     }
 }
@@ -74,11 +74,11 @@ fn vote_for_a_limited_request_requires_its_reservations() {
 fn limited_request_needs_votes_beyond_the_session_signers() {
     let w = World::new();
     let all_of_s = ballot(&w, &[1]);
-    assert_eq!((all_of_s.missing(), all_of_s.missing_voters()), (vec![], vec![name(2)]));
+    assert_eq!((all_of_s.missing_signers(), all_of_s.missing_voters()), (vec![], vec![name(2)]));
     assert_eq!(all_of_s.close(NOW).err(), Some(BallotError::Missing));
     // The quorum without one of S is not enough either.
     let without_one = ballot(&w, &[2]);
-    assert_eq!((without_one.missing(), without_one.missing_voters()), (vec![name(1)], vec![]));
+    assert_eq!((without_one.missing_signers(), without_one.missing_voters()), (vec![name(1)], vec![]));
     assert_eq!(without_one.close(NOW).err(), Some(BallotError::Missing));
 
     let certified = ballot(&w, &[2, 1]).close(NOW).unwrap();
@@ -95,8 +95,8 @@ fn limited_request_needs_votes_beyond_the_session_signers() {
 #[test]
 fn voter_refusal_ends_vote_collection_only_when_a_quorum_is_impossible() {
     let w = World::new();
-    assert!(!ballot(&w, &[1]).refuse(name(2)), "three of three must vote");
-    assert!(ballot(&w, &[1, 2]).refuse(name(2)), "a vote that is there stays");
+    assert!(!ballot(&w, &[1]).record_refusal(name(2)), "three of three must vote");
+    assert!(ballot(&w, &[1, 2]).record_refusal(name(2)), "a vote that is there stays");
 }
 
 #[test]

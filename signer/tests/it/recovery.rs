@@ -12,7 +12,7 @@ fn vote(w: &World, attempt: u32, signers: &[usize]) -> VoteBody {
     let binding = SessionBinding {
         attempt: Attempt(attempt),
         signers: signers.iter().map(|i| name(*i)).collect(),
-        nonce: Digest::of(&[u8::try_from(attempt).unwrap(), u8::try_from(signers[0]).unwrap()]),
+        nonce_binding: Digest::of(&[u8::try_from(attempt).unwrap(), u8::try_from(signers[0]).unwrap()]),
         session: Digest([2; 32]),
     };
     vote_body(&unlimited(&permit), &binding)

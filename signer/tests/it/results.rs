@@ -17,7 +17,7 @@ fn body(permit: &Permit, signers: &[usize]) -> VoteBody {
     let binding = SessionBinding {
         attempt: Attempt(1),
         signers: signers.iter().map(|i| name(*i)).collect(),
-        nonce: Digest([1; 32]),
+        nonce_binding: Digest([1; 32]),
         session: Digest([2; 32]),
     };
     vote_body(&unlimited(permit), &binding)

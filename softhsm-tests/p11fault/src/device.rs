@@ -103,12 +103,12 @@ fn in_session<T>(session: CK_SESSION_HANDLE, work: impl FnOnce(&mut Session) -> 
 }
 
 /// Translates an emulated, per-session object handle to the real module's object handle.
-fn inward(session: CK_SESSION_HANDLE, handle: CK_OBJECT_HANDLE) -> CK_OBJECT_HANDLE {
+fn to_real_handle(session: CK_SESSION_HANDLE, handle: CK_OBJECT_HANDLE) -> CK_OBJECT_HANDLE {
     in_session(session, |s| s.objects.get((handle as usize).wrapping_sub(1)).copied()).unwrap_or(CK_INVALID_HANDLE)
 }
 
 /// Translates the real module's object handle to an emulated, per-session object handle.
-fn outward(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE) {
+fn to_emulated_handle(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE) {
     in_session(session, |s| {
         let index = s.objects.iter().position(|known| known == handle).unwrap_or_else(|| {
             s.objects.push(*handle);
@@ -169,7 +169,7 @@ unsafe extern "C" fn sign_init(
         if is_unsupported(&*mechanism) {
             CKR_MECHANISM_INVALID
         } else {
-            real!(C_SignInit(session, mechanism, inward(session, key)))
+            real!(C_SignInit(session, mechanism, to_real_handle(session, key)))
         }
     }
 }

@@ -12,7 +12,7 @@ use tally_client::RequestParams;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::{Epoch, Purpose, Reason, Scheme};
 use tally_policy::{VALIDITY_MAX_MS, with_nodes};
-use tally_recovery::{Backup, Kind, share};
+use tally_recovery::{Backup, BackupKind, share};
 
 const RULES: &str = r#"
 @id("life-of-keys")
@@ -206,7 +206,7 @@ fn the_first_node_restores(cluster: &Cluster) {
         assert!(output_text.contains(phrase), "{output_text}");
     }
     let hot = tally_medium::read_backup(&cluster.file(&cluster.backup_files(0, "share.hot")[0])).unwrap();
-    let end = share::certificate_draft(Kind::Retirement, &share::record(&hot).unwrap(), &hot.label.node, &[]);
+    let end = share::certificate_draft(BackupKind::Retirement, &share::record(&hot).unwrap(), &hot.label.node, &[]);
     let end = Backup::seal(
         end,
         &tally_medium::read_key(&cluster.file("node-1.pem")).unwrap(),

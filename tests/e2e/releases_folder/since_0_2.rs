@@ -156,7 +156,12 @@ fn authenticator() -> SigningKey {
 
 fn passkey() -> Passkey {
     let party = Arc::new(RelyingParty { id: RP_ID.into(), consoles: Default::default(), consoles_needed: 1 });
-    Passkey { id: b"alice's phone".into(), key: authenticator().verifying_key().into(), synced: false, party }
+    Passkey {
+        id: b"alice's phone".into(),
+        key: authenticator().verifying_key().into(),
+        synced: false,
+        relying_party: party,
+    }
 }
 
 /// Enrols the passkey for alice, as an approver and as an admin.

@@ -18,7 +18,9 @@ use tally_ports::store::hsm_backup::{
 };
 use tally_recovery::drill::Receipt;
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Backup, Decryptor, Draft, Grant, Kind, Label, RecoveryError, RecoveryKey, RecoveryShare, share};
+use tally_recovery::{
+    Backup, BackupKind, Decryptor, Draft, Grant, Label, RecoveryError, RecoveryKey, RecoveryShare, share,
+};
 
 pub const DICTIONARY: &[&str] = &[
     "\n",
@@ -66,7 +68,7 @@ fn with_header(Draft { label, fields, wrapped, .. }: Draft) -> Backup {
 pub fn file(bytes: &[u8]) -> Verdict {
     let body = &bytes[..bytes.windows(9).rposition(|word| word == b"checksum:").unwrap_or(bytes.len())];
     let repaired = [body, format!("checksum: {}\n", Digest::of(body)).as_bytes()].concat();
-    Verdict::of(Backup::parse(bytes).or_else(|_| Backup::parse(&repaired)), |backup| {
+    Verdict::from_result(Backup::parse(bytes).or_else(|_| Backup::parse(&repaired)), |backup| {
         assert_eq!(Backup::parse(backup.to_text().as_bytes()).as_ref(), Ok(backup), "the round trip fails");
         assert!(!backup.file_name().contains(['/', '\0']), "a name that leaves the folder");
         let record = share::record(backup);
@@ -90,19 +92,19 @@ pub fn files() -> Vec<Vec<u8>> {
     let certificate =
         KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
     let certificate =
-        share::certificate_draft(Kind::Certificate, &record, &world::node(1), &certificate.encode_to_vec());
+        share::certificate_draft(BackupKind::Certificate, &record, &world::node(1), &certificate.encode_to_vec());
     let fields = [("pages".to_owned(), "01".repeat(8))].into();
-    let domain = Draft { fields, wrapped: vec![vec![7; 8]], ..draft(Kind::Domain, &[]) };
+    let domain = Draft { fields, wrapped: vec![vec![7; 8]], ..draft(BackupKind::Domain, &[]) };
     let made = [with_header(certificate), manifest_file(), with_header(domain)];
     made.iter().map(|backup| backup.to_text().into_bytes()).chain([SHARE.to_vec()]).collect()
 }
 
-fn draft(kind: Kind, secret: &[u8]) -> Draft {
+fn draft(kind: BackupKind, secret: &[u8]) -> Draft {
     let label = Label { kind, ..machine().manifest_label() };
     Draft { label, fields: BTreeMap::new(), wrapped: Vec::new(), secret: SecretBytes::new(secret.to_vec()) }
 }
 
-fn sealed(kind: Kind, secret: &[u8]) -> Result<Backup, RecoveryError> {
+fn sealed(kind: BackupKind, secret: &[u8]) -> Result<Backup, RecoveryError> {
     Backup::seal(draft(kind, secret), &KEY, world::NOW, &mut StdRng::seed_from_u64(0))
 }
 
@@ -124,14 +126,23 @@ impl Decryptor for FixedKeyOpener {
 type Read = fn(&[u8]) -> Result<String, RecoveryError>;
 
 /// The readers, by an input's first byte.
-const READERS: [Read; 9] =
-    [key, lock, recovery_share, recovery_share_bytes, receipt, grant, manifest_body, key_image, page_image];
+const READERS: [Read; 9] = [
+    key,
+    encrypted_private_key,
+    recovery_share,
+    recovery_share_bytes,
+    receipt,
+    grant,
+    manifest_body,
+    key_image,
+    page_image,
+];
 
 /// Parses a recovery key, a recovery share, a receipt, or the decrypted contents of a backup.
 pub fn recovery_input(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::Refused("empty".into()) };
     let which = usize::from(*which) % READERS.len();
-    Verdict::of(READERS[which](bytes), |word| format!("{which} {word}"))
+    Verdict::from_result(READERS[which](bytes), |word| format!("{which} {word}"))
 }
 
 fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
@@ -145,7 +156,7 @@ fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
 }
 
 /// Parses the input as the encrypted private half of a recovery key, after adding a valid checksum.
-fn lock(bytes: &[u8]) -> Result<String, RecoveryError> {
+fn encrypted_private_key(bytes: &[u8]) -> Result<String, RecoveryError> {
     let checksum = Digest::of(&[&KEY.id().0[..], bytes].concat());
     key(PEM
         .replace(PEM.split("-----").nth(6).unwrap(), &BASE64_STANDARD.encode([bytes, &checksum.0[..]].concat()))
@@ -178,7 +189,7 @@ fn receipt(bytes: &[u8]) -> Result<String, RecoveryError> {
 }
 
 fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let grant = Grant::open(&sealed(Kind::Grant, bytes)?, &FixedKeyOpener)?;
+    let grant = Grant::open(&sealed(BackupKind::Grant, bytes)?, &FixedKeyOpener)?;
     let again = grant.to_draft(world::cluster(), world::node(1)).secret;
     assert!(again.len() <= bytes.len(), "it grants more than it was given");
     Ok(grant.decrypt(b"granted").is_ok().to_string())
@@ -193,7 +204,7 @@ fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
 }
 
 fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let file = sealed(Kind::Kek, bytes)?;
+    let file = sealed(BackupKind::Kek, bytes)?;
     let key =
         Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
     let (lacking, copies) =
@@ -203,7 +214,7 @@ fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
 }
 
 fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let file = sealed(Kind::Cards, bytes)?;
+    let file = sealed(BackupKind::Cards, bytes)?;
     let image =
         KeyImage { pages: vec![PageRef { number: 0, digest: file.digest().0.to_vec() }], ..KeyImage::default() };
     let key = KeyFile { record: bodies::hsm_record(), image, live: Vec::new() };
@@ -214,7 +225,7 @@ fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
 
 /// One example per parser, prefixed with its index.
 pub fn recovery_inputs() -> Vec<Vec<u8>> {
-    let lock = BASE64_STANDARD.decode(PEM.split("-----").nth(6).unwrap().replace('\n', "")).unwrap();
+    let encrypted_private_key = BASE64_STANDARD.decode(PEM.split("-----").nth(6).unwrap().replace('\n', "")).unwrap();
     let (_, value) = bech32::decode(&String::from_utf8_lossy(RECOVERY_SHARE).replace([' ', '\n'], "")).unwrap();
     let receipt = Receipt { proven: [Digest([1; 32]).to_string()].into(), ..Receipt::default() };
     let manifest = SignedMessage::decode(manifest_file().hex_field("manifest").unwrap().as_slice()).unwrap();
@@ -237,7 +248,7 @@ pub fn recovery_inputs() -> Vec<Vec<u8>> {
     let card = CardImage { token: "tok".into(), data_key: Some(1), sealed: Some(vec![7; 32]), ..CardImage::default() };
     let all: [Vec<u8>; READERS.len()] = [
         PEM.into(),
-        lock[..lock.len() - 32].to_vec(),
+        encrypted_private_key[..encrypted_private_key.len() - 32].to_vec(),
         RECOVERY_SHARE.into(),
         value,
         serde_json::to_vec(&receipt).unwrap(),

@@ -34,16 +34,16 @@ const READERS: [(&str, Reader); 9] = [
     ("freeze", |b| Freeze::from_bytes(b).ok().map(|freeze| freeze.to_bytes())),
     ("approval", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
-        Approval::read_checked(&envelope).ok().map(|read| read.to_bytes_with_reason(&Approval::reason(&envelope)))
+        Approval::read_unverified(&envelope).ok().map(|read| read.to_bytes_with_reason(&Approval::reason(&envelope)))
     }),
     ("cancellation", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
-        Cancellation::read_checked(&envelope).ok().map(|cancellation| cancellation.to_bytes())
+        Cancellation::read_unverified(&envelope).ok().map(|cancellation| cancellation.to_bytes())
     }),
     ("acceptance", |b| Acceptance::from_bytes(b).ok().map(|acceptance| acceptance.to_bytes())),
     ("outcome", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
-        Outcome::read_checked(&envelope).map(|outcome| outcome.to_bytes())
+        Outcome::read_unverified(&envelope).map(|outcome| outcome.to_bytes())
     }),
 ];
 

@@ -68,7 +68,7 @@ pub fn archive(bytes: &[u8]) -> Verdict {
             assert_eq!(same, files == example() && signed.header() == ARCHIVE.header(), "one digest, two contents");
         }
     }
-    Verdict::of(read, |signed| format!("{} {}", signed.header().version.min(9), signed.files().is_ok()))
+    Verdict::from_result(read, |signed| format!("{} {}", signed.header().version.min(9), signed.files().is_ok()))
 }
 
 /// An unsigned archive, and one signed by an arbitrary key.

@@ -94,7 +94,7 @@ fn evidence(bytes: &[u8]) -> Verdict {
         let again = prove(second, first, &ROSTER);
         assert_eq!(again.as_ref().map(|(culprit, _)| culprit), Ok(culprit), "one order only: {how:?}");
     }
-    Verdict::of(proved, |(_, how)| format!("{how:?}"))
+    Verdict::from_result(proved, |(_, how)| format!("{how:?}"))
 }
 
 /// One certificate of each type, signed by both nodes, and two conflicting votes by one node.

@@ -101,7 +101,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
         }
         5 => json::<DoctorParams>("order", text),
         6 => json::<Report>("report", text),
-        7 => Verdict::of(text.parse::<Since>(), |since| match since {
+        7 => Verdict::from_result(text.parse::<Since>(), |since| match since {
             Since::Time(at) => {
                 assert_eq!(at.to_string().parse().as_ref(), Ok(since), "another moment");
                 "moment".into()

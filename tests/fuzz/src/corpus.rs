@@ -12,15 +12,15 @@ fn directory(target: &Target) -> PathBuf {
 /// The corpus files follow, and may contain anything.
 pub fn examples(target: &Target) -> (Vec<Vec<u8>>, usize) {
     let mut all = (target.examples)();
-    let own = all.len();
-    let Ok(entries) = std::fs::read_dir(directory(target)) else { return (all, own) };
+    let builtin_count = all.len();
+    let Ok(entries) = std::fs::read_dir(directory(target)) else { return (all, builtin_count) };
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     // The file system's order differs between machines.
     paths.sort();
     all.extend(
         paths.into_iter().map(|path| std::fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))),
     );
-    (all, own)
+    (all, builtin_count)
 }
 
 /// Writes all examples of a target to a directory, for a fuzzer that reads its seeds from files.

@@ -51,13 +51,13 @@ pub struct Failure {
 /// # Errors
 /// The first [`Failure`]. Its panic message has already been printed.
 pub fn run_target(target: &Target, seed: u64, budget: Budget) -> Result<RunStats, Failure> {
-    let (mut pool, own) = corpus::examples(target);
+    let (mut pool, builtin_count) = corpus::examples(target);
     let mut verdicts: HashSet<Verdict> = HashSet::new();
     let mut stats = RunStats { cases: 0, accepted: 0, verdicts: 0 };
     for (i, example) in pool.iter().enumerate() {
         let verdict = verdict(target, example).ok_or_else(|| Failure { input: example.clone(), case: None })?;
         // An example that is no longer accepted would not exercise the checks on accepted input.
-        assert!(i >= own || verdict.is_accepted(), "{}: example {i} is not read: {verdict:?}", target.name);
+        assert!(i >= builtin_count || verdict.is_accepted(), "{}: example {i} is not read: {verdict:?}", target.name);
         verdicts.insert(verdict);
     }
     assert!(!pool.is_empty(), "{} has no examples", target.name);

@@ -146,7 +146,7 @@ pub fn request(bytes: &[u8]) -> Verdict {
     {
         assert_consistent(request);
     }
-    Verdict::of(read, |request| {
+    Verdict::from_result(read, |request| {
         format!("{:?} {}", std::mem::discriminant(&request.fields.fees), request.from.is_some())
     })
 }

@@ -30,7 +30,7 @@ use tally_sim::{Genesis, World};
 
 /// A session, and who leads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum SessionKind {
     /// A message is signed.
     Sign,
     /// A message is signed under a velocity limit. The fuzzed member leads, and forwards the witness's vote.
@@ -42,12 +42,12 @@ pub enum Kind {
 }
 
 /// All session kinds, by index.
-pub const SESSIONS: [Kind; 5] = [
-    Kind::Sign,
-    Kind::LimitedFollowing,
-    Kind::LimitedLeading,
-    Kind::Keygen(Scheme::Ed25519),
-    Kind::Keygen(Scheme::Taproot),
+pub const SESSIONS: [SessionKind; 5] = [
+    SessionKind::Sign,
+    SessionKind::LimitedFollowing,
+    SessionKind::LimitedLeading,
+    SessionKind::Keygen(Scheme::Ed25519),
+    SessionKind::Keygen(Scheme::Taproot),
 ];
 
 /// The immutable fixture that all sessions share.
@@ -66,7 +66,8 @@ impl Fixture {
     /// Makes the key.
     pub fn new() -> Self {
         let limit = Limit { max: 1_000, window_ms: 60_000 };
-        let Genesis { world, journals, created } = Genesis::of(World::new(2, 1, Some(limit)), Scheme::Ed25519, 2, 7);
+        let Genesis { world, journals, created } =
+            Genesis::from_world(World::new(2, 1, Some(limit)), Scheme::Ed25519, 2, 7);
         let share = |(name, journal): (&NodeName, &tally_sim::journal::Journal)| {
             let (_, key) = journal.keys().next()?;
             let share = KeyShare::from_bytes(&SecretBytes::new(key.share.clone())).ok()?;
@@ -97,7 +98,7 @@ impl Fixture {
     pub fn log(&self) -> Vec<Vec<u8>> {
         let (me, verified_intent) = (Self::node(1), self.verified_intent());
         let (boot, intent) = (&self.boots[&me], verified_intent.intent().clone());
-        let permit = self.permit(verified_intent.clone(), Kind::Sign);
+        let permit = self.permit(verified_intent.clone(), SessionKind::Sign);
         let before = [
             EventBody::Boot { boot_cert: boot.cert().clone(), bundle: self.bundle.digest(), version: "0.1.0".into() },
             EventBody::IntentReceived {
@@ -116,7 +117,7 @@ impl Fixture {
             },
         ];
         let before = before.map(|body| boot.log_entry(START_OF_TIME, body));
-        let signed = run_honest(self, Kind::Sign).entries;
+        let signed = run_honest(self, SessionKind::Sign).entries;
         self.keygen_entries.iter().cloned().chain(before).chain(signed).collect()
     }
 
@@ -125,7 +126,7 @@ impl Fixture {
         let (cluster, me) = (cluster(), Self::node(1));
         let (mut frontier, key) = (Frontier::new(), identity(&me));
         entries.iter().for_each(|entry| frontier.append(merkle::leaf_hash(entry)));
-        let checkpoint = Checkpoint::of(&cluster, &me, &frontier);
+        let checkpoint = Checkpoint::from_frontier(&cluster, &me, &frontier);
         let signature = key.sign(&checkpoint.unsigned_note());
         checkpoint.with_signature(&checkpoints::origin(&cluster, &me), &key.verifying_key(), &signature)
     }
@@ -134,10 +135,10 @@ impl Fixture {
         admit::verify_intent(&self.bundle, self.world.note(2, "what is signed")).unwrap()
     }
 
-    fn permit(&self, verified_intent: VerifiedIntent, kind: Kind) -> Permit {
+    fn permit(&self, verified_intent: VerifiedIntent, kind: SessionKind) -> Permit {
         let charges = |subject: &SignRequest| match kind {
-            Kind::Sign | Kind::Keygen(_) => Ok(Vec::new()),
-            Kind::LimitedFollowing | Kind::LimitedLeading => self.world.charges(subject),
+            SessionKind::Sign | SessionKind::Keygen(_) => Ok(Vec::new()),
+            SessionKind::LimitedFollowing | SessionKind::LimitedLeading => self.world.charges(subject),
         };
         let key = Some((&self.record, KeyState::Active));
         admit::admit_sign(verified_intent, key, &Freezes::default(), &self.bundle, START_OF_TIME, charges).unwrap()
@@ -150,7 +151,7 @@ impl Fixture {
         Members::new(mine, names)
     }
 
-    fn sign_start(&self, kind: Kind, me: &NodeName) -> SignInputs {
+    fn sign_inputs(&self, kind: SessionKind, me: &NodeName) -> SignInputs {
         let permit = self.permit(self.verified_intent(), kind);
         let reservations = reservations(permit.charges());
         let parties: Vec<PartyIndex> = threshold().parties().collect();
@@ -162,18 +163,19 @@ impl Fixture {
             members: self.members(me),
             signers: SignerSet::new(threshold(), &parties).unwrap(),
             attempt: Attempt(1),
-            leader: node_name(if kind == Kind::LimitedLeading { 1 } else { 2 }),
+            leader: node_name(if kind == SessionKind::LimitedLeading { 1 } else { 2 }),
         }
     }
 
     /// Returns a voter's response to the leader.
-    fn witness(&self, kind: Kind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> SignedMessage {
+    fn witness(&self, kind: SessionKind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> SignedMessage {
         let permit = self.permit(admit::verify_intent(&self.bundle, envelope.clone()).unwrap(), kind);
-        let concurring = check_vote_request(permit, VoteBody::from_bytes(body).unwrap(), voter, START_OF_TIME).unwrap();
-        concurring.vote(&self.boots[voter], START_OF_TIME).0
+        let checked_vote =
+            check_vote_request(permit, VoteBody::from_bytes(body).unwrap(), voter, START_OF_TIME).unwrap();
+        checked_vote.vote(&self.boots[voter], START_OF_TIME).0
     }
 
-    fn keygen_start(&self, scheme: Scheme, me: &NodeName) -> keygen_session::KeygenInputs {
+    fn keygen_inputs(&self, scheme: Scheme, me: &NodeName) -> keygen_session::KeygenInputs {
         let verified_intent = admit::verify_intent(&self.bundle, self.world.key(scheme, threshold())).unwrap();
         let permit = admit::admit_create(verified_intent, None, &Freezes::default(), me, &self.bundle, START_OF_TIME);
         keygen_session::KeygenInputs {
@@ -232,22 +234,22 @@ enum Effect {
 /// One member's session, with its own seeded randomness. Writes are durable immediately, and no HSM encrypts the share.
 pub enum Session {
     /// A signing session.
-    Sign(Kind, Box<SignSession>, StdRng),
+    Sign(SessionKind, Box<SignSession>, StdRng),
     /// A key generation session.
     Keygen(Box<KeygenSession>, StdRng),
 }
 
 impl Session {
     /// Starts the session and returns its first messages.
-    pub fn start(fixture: &Fixture, kind: Kind, me: &NodeName) -> (Self, Vec<Vec<u8>>) {
+    pub fn start(fixture: &Fixture, kind: SessionKind, me: &NodeName) -> (Self, Vec<Vec<u8>>) {
         let mut rng = StdRng::seed_from_u64(me.as_str().as_bytes()[5].into());
         match kind {
-            Kind::Keygen(scheme) => {
-                let (session, actions) = KeygenSession::start(fixture.keygen_start(scheme, me), &mut rng);
+            SessionKind::Keygen(scheme) => {
+                let (session, actions) = KeygenSession::start(fixture.keygen_inputs(scheme, me), &mut rng);
                 (Self::Keygen(Box::new(session), rng), handshakes(actions))
             }
-            Kind::Sign | Kind::LimitedFollowing | Kind::LimitedLeading => {
-                let (session, actions) = SignSession::start(fixture.sign_start(kind, me), &mut rng);
+            SessionKind::Sign | SessionKind::LimitedFollowing | SessionKind::LimitedLeading => {
+                let (session, actions) = SignSession::start(fixture.sign_inputs(kind, me), &mut rng);
                 (Self::Sign(kind, Box::new(session), rng), handshakes(actions))
             }
         }
@@ -268,7 +270,7 @@ impl Session {
         match self {
             Self::Sign(kind, session, rng) => {
                 let first = session.handle(event, START_OF_TIME, rng)?;
-                let done = run_actions(first, out, |after| match after {
+                let done = run_actions(first, out, |effect| match effect {
                     Effect::Persisted(id) => session.handle(Event::Persisted(id), START_OF_TIME, rng),
                     Effect::RequestVotes(voters, envelope, body) => {
                         let mut more = Vec::new();
@@ -284,7 +286,7 @@ impl Session {
             }
             Self::Keygen(session, rng) => {
                 let first = session.handle(event, START_OF_TIME, rng)?;
-                let done = run_actions(first, out, |after| match after {
+                let done = run_actions(first, out, |effect| match effect {
                     Effect::Persisted(id) => session.handle(Event::Persisted(id), START_OF_TIME, rng),
                     Effect::Sealed(share) => Ok(session.on_sealed(share, START_OF_TIME)),
                     Effect::RequestVotes(..) => panic!("key generation reserves no budget"),
@@ -329,8 +331,8 @@ fn run_actions<R>(
         match action {
             Action::Send { bytes, .. } => out.sent.push(bytes),
             Action::Done(result) => done = Some(result),
-            Action::Persist { id, batch: step } => {
-                out.entries.extend(step.log_entries);
+            Action::Persist { id, batch } => {
+                out.entries.extend(batch.log_entries);
                 actions.extend(act(Effect::Persisted(id))?);
             }
             Action::RequestVotes { voters, envelope, body, .. } => {

@@ -40,7 +40,7 @@ pub fn intent(bytes: &[u8]) -> Verdict {
         let more = key.seal(PAYLOAD_TYPE, [bytes, &[0]].concat());
         assert!(Intent::open(&more, &key.verifying_key()).is_err(), "trailing bytes are accepted");
     }
-    Verdict::of(read, |intent| format!("{:?} {:?}", intent.action, intent.kind))
+    Verdict::from_result(read, |intent| format!("{:?} {:?}", intent.action, intent.kind))
 }
 
 /// Intents of every action and kind.

@@ -15,19 +15,19 @@ use tally_mpc::{Combiner, Fault, KeyShare, Presignature, SignInput, Signature, d
 /// The honest party may blame only the other party. Its output must be consistent, and a signature must verify
 /// independently.
 pub fn round(bytes: &[u8]) -> Verdict {
-    let Some((which, edits)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let (which, edits) = (usize::from(*which), Edits(edits));
-    if which >= 3 * SCHEMES.len() {
+    let Some((protocol_index, edits)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let (protocol_index, edits) = (usize::from(*protocol_index), Edits(edits));
+    if protocol_index >= 3 * SCHEMES.len() {
         return Verdict::from_message("no protocol");
     }
-    let signs = which >= 2 * SCHEMES.len();
-    let offline = if signs { which - SCHEMES.len() } else { which };
+    let signs = protocol_index >= 2 * SCHEMES.len();
+    let offline = if signs { protocol_index - SCHEMES.len() } else { protocol_index };
     let mut run = match run(offline, |before, sent| edits.apply(before, sent)) {
         Ok(run) => run,
-        Err(fault) => return check_blame(which, &fault),
+        Err(fault) => return check_blame(protocol_index, &fault),
     };
     match (run.outputs.remove(&me()), run.outputs.remove(&other())) {
-        (None, _) => Verdict::Refused(format!("{} waits", name(which))),
+        (None, _) => Verdict::Refused(format!("{} waits", name(protocol_index))),
         (Some(PartyOutput::Key(key)), theirs) => {
             let share = KeyShare::from_bytes(&key.share.to_bytes().unwrap()).unwrap();
             assert_eq!((share.party(), share.public_key()), (me(), key.public_key.as_slice()));
@@ -38,28 +38,34 @@ pub fn round(bytes: &[u8]) -> Verdict {
                     |key: &tally_mpc::KeygenOutput| (key.public_key.clone(), key.public_shares.clone(), key.chain_code);
                 assert!(!same || public(&key) == public(&theirs), "one transcript, two keys");
             }
-            Verdict::Accepted(format!("{} made", name(which)))
+            Verdict::Accepted(format!("{} made", name(protocol_index)))
         }
         (Some(PartyOutput::Presignature(mine)), Some(PartyOutput::Presignature(theirs))) if signs => {
-            signed(which, *mine, *theirs, &run, &edits)
+            combine_and_verify(protocol_index, *mine, *theirs, &run, &edits)
         }
-        (Some(PartyOutput::Presignature(_)), _) => Verdict::Accepted(format!("{} prepared", name(which))),
+        (Some(PartyOutput::Presignature(_)), _) => Verdict::Accepted(format!("{} prepared", name(protocol_index))),
     }
 }
 
 /// The honest party combines the partial signatures, if both presignatures match.
-fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edits: &Edits<'_>) -> Verdict {
+fn combine_and_verify(
+    protocol_index: usize,
+    mine: Presignature,
+    theirs: Presignature,
+    run: &Run,
+    edits: &Edits<'_>,
+) -> Verdict {
     if mine.binding() != theirs.binding() {
-        return Verdict::Refused(format!("{} prepared apart", name(which)));
+        return Verdict::Refused(format!("{} prepared apart", name(protocol_index)));
     }
-    let key = keys().find(|key| key.scheme == SCHEMES[which % SCHEMES.len()]).unwrap();
+    let key = keys().find(|key| key.scheme == SCHEMES[protocol_index % SCHEMES.len()]).unwrap();
     let (mut combiner, _) = partial_signature(key, me(), mine);
     let (_, sent) = partial_signature(key, other(), theirs);
     let arrived = edits.apply(&run.sent, &sent);
     match combiner.add(other(), &arrived) {
         Ok(Some(signature)) => {
             assert_verifies(key, &signature);
-            Verdict::Accepted(format!("{} signed", name(which)))
+            Verdict::Accepted(format!("{} signed", name(protocol_index)))
         }
         Ok(None) => panic!("two of two have signed, and there is no signature"),
         Err(fault) => {
@@ -67,7 +73,7 @@ fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edi
             // No culprit can be identified for a bad DKLs23 partial signature, or for mismatched inputs.
             let unnamed = matches!(fault, Fault::Mismatch { what: Disagreement::Signature | Disagreement::Input, .. });
             assert!(unnamed || fault.culprit() == Some(other()), "{fault:?}");
-            check_blame(which, &fault)
+            check_blame(protocol_index, &fault)
         }
     }
 }
@@ -104,14 +110,14 @@ fn assert_verifies(key: &Key, signature: &Signature) {
     assert!(is_valid, "a signature that does not verify");
 }
 
-fn check_blame(which: usize, fault: &Fault) -> Verdict {
+fn check_blame(protocol_index: usize, fault: &Fault) -> Verdict {
     assert!(!matches!(fault, Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. }), "{fault:?}");
     assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
-    Verdict::refused(&format_args!("{} {fault:?}", name(which)))
+    Verdict::refused(&format_args!("{} {fault:?}", name(protocol_index)))
 }
 
 /// Names the protocol without digits, because verdict labels drop them.
-fn name(which: usize) -> &'static str {
+fn name(protocol_index: usize) -> &'static str {
     const NAMES: [&str; 9] = [
         "Ed key",
         "Taproot key",
@@ -123,11 +129,15 @@ fn name(which: usize) -> &'static str {
         "Taproot sign",
         "ECDSA sign",
     ];
-    NAMES[which]
+    NAMES[protocol_index]
 }
 
 /// Each protocol without edits, and with no-op edits for the fuzzer to mutate.
 pub fn runs() -> Vec<Vec<u8>> {
     let idle = |message: u8| [message, 0, 0, 40 * message, 0];
-    (0..9).flat_map(|which| [vec![which], [vec![which], (0..5).flat_map(idle).collect()].concat()]).collect()
+    (0..9)
+        .flat_map(|protocol_index| {
+            [vec![protocol_index], [vec![protocol_index], (0..5).flat_map(idle).collect()].concat()]
+        })
+        .collect()
 }

@@ -19,7 +19,7 @@ pub fn entry(bytes: &[u8]) -> Verdict {
     if let Ok(event) = &read {
         assert_eq!(event.to_entry(), bytes, "re-encoding differs");
     }
-    Verdict::of(read, |event| event.kind().to_owned())
+    Verdict::from_result(read, |event| event.kind().to_owned())
 }
 
 /// Entries of most kinds. `corpus/leaf` has the others.
@@ -122,7 +122,7 @@ pub fn export(bytes: &[u8]) -> Verdict {
     if let Ok(entries) = &read {
         assert_eq!(encode_entries(entries.iter().map(Vec::as_slice)).unwrap(), bytes, "re-encoding differs");
     }
-    Verdict::of(read, |entries| format!("{} leaves", entries.len().min(4)))
+    Verdict::from_result(read, |entries| format!("{} leaves", entries.len().min(4)))
 }
 
 pub fn exports() -> Vec<Vec<u8>> {
@@ -139,7 +139,7 @@ pub fn checkpoint(bytes: &[u8]) -> Verdict {
     if read.is_ok() {
         assert_eq!(bytes, checkpoints()[0], "a note that nobody signed");
     }
-    Verdict::of(read, |_| "checkpoint".into())
+    Verdict::from_result(read, |_| "checkpoint".into())
 }
 
 /// A checkpoint signed by node 1.
@@ -147,7 +147,7 @@ pub fn checkpoints() -> Vec<Vec<u8>> {
     let mut frontier = Frontier::new();
     frontier.append(Digest([1; 32]));
     let (cluster, key) = (world::cluster(), world::identity(1));
-    let checkpoint = Checkpoint::of(&cluster, &world::node(1), &frontier);
+    let checkpoint = Checkpoint::from_frontier(&cluster, &world::node(1), &frontier);
     let signature = key.sign(&checkpoint.unsigned_note());
     let name = audit_checkpoint::origin(&cluster, &world::node(1));
     vec![checkpoint.with_signature(&name, &key.verifying_key(), &signature).into_bytes()]

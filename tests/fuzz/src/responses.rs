@@ -34,7 +34,8 @@ pub fn response(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// The first byte is a status code, the rest its details. The client must not retry a denial, and its retry delay must be bounded.
+/// The first byte is a status code, the rest its details. The client must not retry a denial, and its retry delay must
+/// be bounded.
 pub fn refusal(bytes: &[u8]) -> Verdict {
     let Some((code, details)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let error = status((*code % 17).into(), details);

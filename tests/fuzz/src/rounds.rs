@@ -106,10 +106,10 @@ enum Transition {
 
 impl Party {
     /// Starts a party with fixed randomness. DKLs23 also draws its own, which differs on each run.
-    fn start(which: usize, at: PartyIndex) -> (Self, Vec<Outgoing>) {
+    fn start(protocol_index: usize, at: PartyIndex) -> (Self, Vec<Outgoing>) {
         let mut rng = StdRng::seed_from_u64(u64::from(at.get()));
-        let scheme = SCHEMES[which % SCHEMES.len()];
-        if which < SCHEMES.len() {
+        let scheme = SCHEMES[protocol_index % SCHEMES.len()];
+        if protocol_index < SCHEMES.len() {
             let session = session(Protocol::Keygen, scheme);
             let (machine, first) = Keygen::start(scheme, threshold(), at, session, &mut rng).unwrap();
             return (Self::Keygen(Box::new(machine)), first);
@@ -153,10 +153,10 @@ pub struct Run {
 /// # Errors
 /// A fault that the first party detects. Faults at the second party are ignored, because it may reject replies to
 /// messages that it never sent.
-pub fn run(which: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
+pub fn run(protocol_index: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
     let (mut parties, mut queue, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
     for at in [me(), other()] {
-        let (party, first) = Party::start(which, at);
+        let (party, first) = Party::start(protocol_index, at);
         parties.insert(at, party);
         queue.extend(first.into_iter().map(|out| (at, out)));
     }
@@ -187,13 +187,13 @@ pub fn run(which: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Re
     Ok(run)
 }
 
-fn honest(which: usize) -> Run {
-    run(which, |_, bytes| bytes.to_vec()).unwrap()
+fn honest(protocol_index: usize) -> Run {
+    run(protocol_index, |_, bytes| bytes.to_vec()).unwrap()
 }
 
 fn made(scheme: Scheme) -> Key {
-    let which = SCHEMES.iter().position(|s| *s == scheme).unwrap();
-    let Run { sent, outputs: made } = honest(which);
+    let protocol_index = SCHEMES.iter().position(|s| *s == scheme).unwrap();
+    let Run { sent, outputs: made } = honest(protocol_index);
     let mut chain_code = None;
     let share = |(at, made)| {
         let PartyOutput::Key(key) = made else { panic!("a key") };
@@ -207,15 +207,15 @@ fn made(scheme: Scheme) -> Key {
 /// The first byte selects the protocol. Messages follow, each with a three-byte length prefix. The honest party reads
 /// them until it finishes, runs out of input or rejects one. It may blame the sender, but never itself.
 pub fn round(bytes: &[u8]) -> Verdict {
-    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let which = usize::from(*which);
-    if which >= 2 * SCHEMES.len() {
+    let Some((protocol_index, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let protocol_index = usize::from(*protocol_index);
+    if protocol_index >= 2 * SCHEMES.len() {
         return Verdict::from_message("none of them");
     }
-    let (mut party, _) = Party::start(which, me());
+    let (mut party, _) = Party::start(protocol_index, me());
     for taken in 0..MESSAGES_MAX {
         let Some(([high, middle, low], tail)) = rest.split_first_chunk::<3>() else {
-            return Verdict::Accepted(format!("{which} waits after {taken}"));
+            return Verdict::Accepted(format!("{protocol_index} waits after {taken}"));
         };
         let length = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
         let length = length.min(tail.len());
@@ -223,15 +223,15 @@ pub fn round(bytes: &[u8]) -> Verdict {
         rest = tail;
         match party.message(other(), message) {
             Ok(Transition::Wait(_)) => {}
-            Ok(Transition::Done(..)) => return Verdict::Accepted(format!("{which} done")),
+            Ok(Transition::Done(..)) => return Verdict::Accepted(format!("{protocol_index} done")),
             Err(fault) => {
                 assert!(!matches!(fault, Fault::Bug { .. } | Fault::Crashed { .. }), "{fault:?}");
                 assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
-                return Verdict::refused(&format_args!("{} {} {fault:?}", letter(which), letter(taken)));
+                return Verdict::refused(&format_args!("{} {} {fault:?}", letter(protocol_index), letter(taken)));
             }
         }
     }
-    panic!("{which} takes more messages than it has rounds")
+    panic!("{protocol_index} takes more messages than it has rounds")
 }
 
 /// Encodes a number as a letter, because verdict labels drop digits.
@@ -242,21 +242,21 @@ fn letter(n: usize) -> char {
 /// The messages that an honest peer sends in each protocol.
 pub fn messages() -> Vec<Vec<u8>> {
     let keygen = keys().map(|key| key.sent.clone());
-    let presign = (SCHEMES.len()..2 * SCHEMES.len()).map(|which| honest(which).sent);
-    let framed = |(which, sent): (usize, Vec<Vec<u8>>)| {
-        let mut bytes = vec![which as u8];
+    let presign = (SCHEMES.len()..2 * SCHEMES.len()).map(|protocol_index| honest(protocol_index).sent);
+    let framed = |(protocol_index, sent): (usize, Vec<Vec<u8>>)| {
+        let mut bytes = vec![protocol_index as u8];
         for message in sent {
             bytes.extend(&u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes()[1..]);
             bytes.extend(message);
         }
         bytes
     };
-    let all = keygen.chain(presign).enumerate().map(|(which, mut sent)| {
+    let all = keygen.chain(presign).enumerate().map(|(protocol_index, mut sent)| {
         // Later DKLs23 rounds depend on the randomness of the recorded run. The `late-round` target covers them.
-        if SCHEMES[which % SCHEMES.len()] == Scheme::EcdsaSecp256k1 {
+        if SCHEMES[protocol_index % SCHEMES.len()] == Scheme::EcdsaSecp256k1 {
             sent.truncate(1);
         }
-        (which, sent)
+        (protocol_index, sent)
     });
     all.map(framed).collect()
 }

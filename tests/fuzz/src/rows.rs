@@ -24,26 +24,26 @@ thread_local! {
     static ROWS: RefCell<TamperableDb> = RefCell::new(TamperableDb::from_batches(&batches()).unwrap());
 }
 
-static HONEST: LazyLock<String> = LazyLock::new(|| seen(&[]).unwrap().read.unwrap());
+static UNTAMPERED: LazyLock<String> = LazyLock::new(|| tamper_and_read(&[]).unwrap().read.unwrap());
 
-fn seen(changes: &[Change]) -> Option<TamperOutcome> {
+fn tamper_and_read(changes: &[Change]) -> Option<TamperOutcome> {
     ROWS.with_borrow_mut(|rows| rows.tamper(changes, &names(), &next_batch()).unwrap())
 }
 
 /// Changes database cells. Reads must then succeed or report corruption, and never report the disk as unavailable.
 pub fn rows(bytes: &[u8]) -> Verdict {
     let changes = changes(bytes);
-    let Some(TamperOutcome { changed, read, next_write: followed }) = seen(&changes) else {
+    let Some(TamperOutcome { changed, read, next_write }) = tamper_and_read(&changes) else {
         return Verdict::from_message("no such value");
     };
-    if let Err(error) = &followed {
+    if let Err(error) = &next_write {
         assert!(!error.to_string().is_empty());
     }
     let label = changed.first().cloned().unwrap_or_default();
     match read {
         Ok(read) => {
-            assert!(!changes.is_empty() || read == *HONEST, "nothing was changed");
-            let after = matches!(followed, Err(StoreError::Damaged { .. }));
+            assert!(!changes.is_empty() || read == *UNTAMPERED, "nothing was changed");
+            let after = matches!(next_write, Err(StoreError::Damaged { .. }));
             Verdict::Accepted(format!("{label} {after}"))
         }
         Err(StoreError::Damaged { detail: what }) => {
@@ -67,7 +67,7 @@ fn changes(mut bytes: &[u8]) -> Vec<Change> {
             3 => Cell::Number(-number),
             4 => Cell::Text(value.to_vec()),
             5 => Cell::Bytes(value.to_vec()),
-            _ => Cell::Of(*length),
+            _ => Cell::CopyFromRow(*length),
         };
         all.push(Change { table: *table, column: *column, row: *row, to });
         if all.len() == CHANGES_MAX {

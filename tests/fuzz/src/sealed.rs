@@ -15,7 +15,7 @@ pub fn wrapped_key(bytes: &[u8]) -> Verdict {
         let same = wrapped.label == label();
         assert_eq!(same, aad(&wrapped.label) == aad(&label()), "two labels, one binding");
     }
-    Verdict::of(read, |wrapped| format!("sealed: {}", !wrapped.sealed.is_empty()))
+    Verdict::from_result(read, |wrapped| format!("sealed: {}", !wrapped.sealed.is_empty()))
 }
 
 fn aad(label: &WrapLabel) -> Digest {
@@ -37,7 +37,7 @@ pub fn share(bytes: &[u8]) -> Verdict {
     if let Ok(share) = &read {
         assert_eq!(share.to_bytes().unwrap().expose(), bytes, "re-encoding differs");
     }
-    Verdict::of(read, |_| bytes[1].to_string())
+    Verdict::from_result(read, |_| bytes[1].to_string())
 }
 
 /// One share of each scheme.

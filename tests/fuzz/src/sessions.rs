@@ -1,7 +1,7 @@
 //! Fuzzes node sessions: the messages that an honest participant receives, from the handshake to the result. Also
 //! fuzzes the results and audit logs that nodes report afterwards.
 
-use crate::fixture::{Fixture, Kind, Output, SESSIONS, Session};
+use crate::fixture::{Fixture, Output, SESSIONS, Session, SessionKind};
 use crate::target::Verdict;
 use prost::Message as _;
 use std::collections::VecDeque;
@@ -89,16 +89,17 @@ fn assert_valid(fixture: &Fixture, result: &SignResult) {
 
 /// Checks that a failure blames only the sender, and is not reported as a local fault.
 fn check_failure(session: Session, error: &SessionError, peer: &NodeName) -> Verdict {
-    let ours = matches!(error, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
+    let is_local_failure =
+        matches!(error, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
     assert!(
-        !ours
+        !is_local_failure
             && !matches!(error, SessionError::Fault(Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. })),
         "{error:?}"
     );
-    let Failure { batch: step, refusal, culprits, missing } = session.fail(error);
+    let Failure { batch, refusal, culprits, missing } = session.fail(error);
     assert!(culprits.iter().chain(&missing).all(|blamed| blamed == peer), "{culprits:?} {missing:?}");
     let bans_another = |write: &Write| matches!(write, Write::Ban { peer: banned, .. } if banned != peer);
-    assert!(!step.writes.iter().any(bans_another), "{step:?}");
+    assert!(!batch.writes.iter().any(bans_another), "{batch:?}");
     assert!(refusal.reason != Reason::Bug, "{refusal:?}");
     Verdict::refused(&format_args!("{error:?}"))
 }
@@ -153,7 +154,7 @@ pub struct Transcript {
 }
 
 /// Runs both participants.
-pub fn run_honest(fixture: &Fixture, kind: Kind) -> Transcript {
+pub fn run_honest(fixture: &Fixture, kind: SessionKind) -> Transcript {
     let names = [Fixture::node(1), Fixture::node(2)];
     let (mut queue, mut sessions) = (VecDeque::new(), Vec::new());
     for (from, name) in names.iter().enumerate() {

@@ -184,7 +184,7 @@ fn keys() -> Vec<Write> {
         Write::ActivateKey { name: key, record: bytes("record"), certificate: bytes("certificate"), at: NOW },
         put(KeyName::parse("pending").unwrap()),
         Write::PutHsmKey { name: kek.clone(), record: bytes("record"), intent: bytes("intent"), at: NOW },
-        Write::Kek(KekWrite::Put { kek, version, transfer: Some(bytes("transfer")) }),
+        Write::Kek(KekWrite::Put { kek, version, wrapped_for_standby: Some(bytes("transfer")) }),
     ]
 }
 

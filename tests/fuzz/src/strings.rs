@@ -1,4 +1,5 @@
-//! Fuzzes the parsers of short strings and keys. A parsed value must format back to the same text. Where several spellings are allowed, as for durations, the value is checked independently.
+//! Fuzzes the parsers of short strings and keys. A parsed value must format back to the same text. Where several
+//! spellings are allowed, as for durations, the value is checked independently.
 
 use crate::target::Verdict;
 use crate::world;
@@ -125,7 +126,7 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
                     assert!(key.verify(&[7; 32], signature).is_err(), "a made-up signature verifies");
                 }
             }
-            Verdict::of(read, |key| format!("{} key", key.scheme()))
+            Verdict::from_result(read, |key| format!("{} key", key.scheme()))
         }
         101 => {
             let read = PublicKey::from_threshold(bytes);
@@ -134,7 +135,7 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
                 assert_eq!(same, bytes, "a second encoding of a key");
                 assert_eq!(PublicKey::from_spki(&key.to_spki()).as_ref(), Ok(key));
             }
-            Verdict::of(read, |key| format!("{} point", key.scheme()))
+            Verdict::from_result(read, |key| format!("{} point", key.scheme()))
         }
         102 => {
             let read = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1].map(|scheme| (scheme, low_s(scheme, bytes)));
@@ -156,7 +157,7 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
                 assert_eq!(format!("0x{}", hex::encode(address)), text.to_ascii_lowercase(), "another address");
                 assert_eq!(parse_evm_address(&Address::from(*address).to_checksum(None)).as_ref(), Ok(address));
             }
-            Verdict::of(read, |_| "address".into())
+            Verdict::from_result(read, |_| "address".into())
         }
         _ => Verdict::from_message("none of them"),
     }

@@ -33,7 +33,7 @@ const LABEL_MAX: usize = 80;
 
 impl Verdict {
     /// Builds a verdict from a result. Values are stripped from errors, to keep the number of labels small.
-    pub fn of<T, E: Debug>(result: Result<T, E>, label: impl FnOnce(&T) -> String) -> Self {
+    pub fn from_result<T, E: Debug>(result: Result<T, E>, label: impl FnOnce(&T) -> String) -> Self {
         match result {
             Ok(value) => Self::Accepted(label(&value)),
             Err(error) => Self::refused(&error),

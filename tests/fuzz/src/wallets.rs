@@ -23,10 +23,11 @@ fn wallet(scheme: Scheme) -> Wallet {
 
 /// Reads a PSBT, for a key of either scheme.
 pub fn psbt(content: &[u8]) -> Verdict {
-    let by = |scheme, content: &[u8]| {
+    let decode_with = |scheme, content: &[u8]| {
         wallet(scheme).decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), content)
     };
-    let read = by(Scheme::EcdsaSecp256k1, content).or_else(|first| by(Scheme::Taproot, content).map_err(|_| first));
+    let read = decode_with(Scheme::EcdsaSecp256k1, content)
+        .or_else(|first| decode_with(Scheme::Taproot, content).map_err(|_| first));
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     let unsigned = assemble(WalletKind::Psbt, content, &[]).unwrap();
     assert_eq!(unsigned.payload.len(), content.len(), "without signatures nothing is added or lost");
@@ -44,7 +45,7 @@ pub fn psbt(content: &[u8]) -> Verdict {
 /// Example PSBTs: one for each address type, and one in PSBT version 2.
 pub fn psbts() -> Vec<Vec<u8>> {
     let example = |kind| {
-        let own = |steps: [u32; 2]| {
+        let wallet_output = |steps: [u32; 2]| {
             let key = wallet(Scheme::Taproot).key_at(&DerivationPath::new(steps.into()).unwrap()).unwrap();
             let script = |kind| {
                 let address: Address<_> = address(&key, kind, Network::Bitcoin).unwrap().parse().unwrap();
@@ -61,7 +62,8 @@ pub fn psbts() -> Vec<Vec<u8>> {
             input,
             output,
         };
-        let ((coin, redeem_script, bip32_derivation), (change, _, change_derivation)) = (own([0, 0]), own([1, 0]));
+        let ((coin, redeem_script, bip32_derivation), (change, _, change_derivation)) =
+            (wallet_output([0, 0]), wallet_output([1, 0]));
         let previous = tx(vec![TxIn::default()], vec![pay(90_000, coin)]);
         let spends = TxIn { previous_output: OutPoint::new(previous.compute_txid(), 0), ..TxIn::default() };
         let outputs = vec![
@@ -108,7 +110,7 @@ pub fn transaction(bytes: &[u8]) -> Verdict {
 
 /// A legacy message, a whole transaction, and a message of version 0, each with every instruction that is understood.
 pub fn transactions() -> Vec<Vec<u8>> {
-    let (own, payee, mint): ([u8; 32], _, _) =
+    let (payer, payee, mint): ([u8; 32], _, _) =
         (hex::decode(ED25519_KEY).unwrap().try_into().unwrap(), [3; 32], [4; 32]);
     let programs = [
         "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA",
@@ -116,8 +118,8 @@ pub fn transactions() -> Vec<Vec<u8>> {
         "ComputeBudget111111111111111111111111111111",
         "MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr",
     ];
-    let [source, destination] = [own, payee].map(|owner| solana::token_account(&owner, &mint).unwrap());
-    let mut accounts = vec![own, payee, mint, source, destination, [0; 32]];
+    let [source, destination] = [payer, payee].map(|owner| solana::token_account(&owner, &mint).unwrap());
+    let mut accounts = vec![payer, payee, mint, source, destination, [0; 32]];
     accounts.extend(programs.map(|program| solana::parse_address(program).unwrap()));
     let instructions: [&[u8]; 8] = [
         &[5, 3, 1, 2, 0, 4, 4, 0, 0, 0],

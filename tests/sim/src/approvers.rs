@@ -45,7 +45,7 @@ pub(crate) fn groups() -> String {
 }
 
 /// Whether these approvals are sufficient, checked independently of the nodes' decision code.
-pub(crate) fn enough<'a>(intent: Digest, verdicts: impl Iterator<Item = &'a Envelope>) -> bool {
+pub(crate) fn has_enough_approvals<'a>(intent: Digest, verdicts: impl Iterator<Item = &'a Envelope>) -> bool {
     let mut approvers = BTreeSet::new();
     for verdict in verdicts {
         for (name, keys) in KEYS.iter().filter(|(name, _)| ELIGIBLE.contains(name)) {

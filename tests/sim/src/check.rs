@@ -1,4 +1,5 @@
-//! The invariants that must hold after a run, and the procedure that drives its requests to completion. Labels such as I1 name the invariants that the [crate documentation](crate) lists.
+//! The invariants that must hold after a run, and the procedure that drives its requests to completion. Labels such as
+//! I1 name the invariants that the [crate documentation](crate) lists.
 
 use crate::approvers::BundleApprovers;
 use crate::cluster::Cluster;
@@ -11,7 +12,7 @@ use secp256k1::{XOnlyPublicKey, schnorr};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_audit::verify::{BundleRules, ExportedLog, Report, TrustedInputs, verify_log, verify_partial};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::evidence::shared_bucket;
+use tally_domain::evidence::overlapping_bucket;
 use tally_domain::key::KeyState;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal, Scheme};
@@ -19,7 +20,8 @@ use tally_ports::store::{AttemptRow, AttemptState};
 use tally_signer::admit;
 use tally_signer::result::check;
 
-/// Maximum number of calls for one request after the faults have stopped. Each call may find one more attempt that was left unfinished.
+/// Maximum number of calls for one request after the faults have stopped. Each call may find one more attempt that was
+/// left unfinished.
 const RETRIES_MAX: usize = 8;
 
 impl Cluster {
@@ -38,7 +40,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that a request has one digest (I1) and that no nonce is reused (I3), over all quorum certificates on honest nodes' disks.
+    /// Checks that a request has one digest (I1) and that no nonce is reused (I3), over all quorum certificates on
+    /// honest nodes' disks.
     fn verify_certificates(&mut self, honest: &BTreeSet<NodeName>) {
         let mut digests = BTreeMap::new();
         let mut nonces: BTreeMap<_, VoteBody> = BTreeMap::new();
@@ -70,7 +73,8 @@ impl Cluster {
         self.verify_order(honest);
     }
 
-    /// I4: two requests never have certified reservations for overlapping ranges of a limit bucket, unless the earlier reservation has expired or both are for the same one-time effect.
+    /// I4: two requests never have certified reservations for overlapping ranges of a limit bucket, unless the earlier
+    /// reservation has expired or both are for the same one-time effect.
     fn verify_reservations(&mut self, honest: &BTreeSet<NodeName>) {
         let mut certified: Vec<VoteBody> = Vec::new();
         for journal in honest.iter().map(|n| self.journal(n)) {
@@ -85,7 +89,7 @@ impl Cluster {
         }
         let violations: Vec<_> = (certified.iter().enumerate())
             .flat_map(|(i, a)| certified.iter().skip(i + 1).map(move |b| (a, b)))
-            .filter(|(a, b)| shared_bucket(a, b).is_some())
+            .filter(|(a, b)| overlapping_bucket(a, b).is_some())
             .map(|(a, b)| {
                 format!("I4: requests {} and {} reserved the same unit of the limit", a.request_id, b.request_id)
             })

@@ -176,7 +176,8 @@ impl Cluster {
         self.nodes[name].live.is_some()
     }
 
-    /// Reintroduces a bug of the first software version, to show that the invariant checks detect it: every node frees a request ID even after it has voted for the request's limit reservations as a non-signer.
+    /// Reintroduces a bug of the first software version, to show that the invariant checks detect it: every node frees
+    /// a request ID even after it has voted for the request's limit reservations as a non-signer.
     pub fn forget_votes(&mut self) {
         self.nodes.values_mut().for_each(|node| node.journal.forget_votes());
     }

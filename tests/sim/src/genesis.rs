@@ -71,11 +71,11 @@ struct KeygenRun {
 impl Genesis {
     /// `n` nodes make a key that t of them sign with; messages arrive in an order drawn from `seed`.
     pub fn new(scheme: Scheme, t: u32, n: u8, seed: u64) -> Self {
-        Self::of(World::new(n, 0, None), scheme, t, seed)
+        Self::from_world(World::new(n, 0, None), scheme, t, seed)
     }
 
     /// The world's signers generate a key with threshold t, and its witnesses receive the key's record.
-    pub fn of(world: World, scheme: Scheme, t: u32, seed: u64) -> Self {
+    pub fn from_world(world: World, scheme: Scheme, t: u32, seed: u64) -> Self {
         let mut keygen = KeygenRun::new(world, seed);
         keygen.start_all(scheme, t);
         keygen.deliver_all();

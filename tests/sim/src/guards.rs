@@ -1,4 +1,5 @@
-//! Guards are safety mechanisms that a test can switch off, to show that the invariant checks detect their absence. The switches exist only in the simulator, never in a shipped program.
+//! Guards are safety mechanisms that a test can switch off, to show that the invariant checks detect their absence. The
+//! switches exist only in the simulator, never in a shipped program.
 
 use crate::cluster::Cluster;
 use crate::journal::RequestKey;
@@ -8,7 +9,7 @@ use tally_domain::{KeyName, NodeName};
 use tally_ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, Write, WriteBatch};
 
 /// The probability that a write without fsync finds that the operating system has flushed the writes before it.
-const FLUSHED: f64 = 0.2;
+const FLUSH_PROBABILITY: f64 = 0.2;
 
 /// A guard of every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,15 +62,17 @@ impl Cluster {
     /// See [`Guard::InheritedAttempts`].
     fn mishandle_inherited_attempts(&self, batch: &mut WriteBatch) {
         for write in &mut batch.writes {
-            if let Write::StateSync(StateSyncWrite::Request(bound)) = write {
-                (bound.completed, bound.attempts) = Default::default();
+            if let Write::StateSync(StateSyncWrite::Request(inherited)) = write {
+                (inherited.completed, inherited.attempts) = Default::default();
             }
         }
         if !batch.writes.contains(&Write::StateSync(StateSyncWrite::Finish)) {
             return;
         }
         for journal in self.nodes.values().map(|node| &node.journal) {
-            let open = journal.all_attempts().filter(|(of, _)| journal.results().all(|(done, _)| done != *of));
+            let open = journal
+                .all_attempts()
+                .filter(|(request_key, _)| journal.results().all(|(done, _)| done != *request_key));
             batch.writes.extend(open.filter_map(|((tenant, request), row)| {
                 let attempt = AttemptId { tenant: tenant.clone(), request: *request, attempt: row.attempt };
                 Some(Write::Vote { attempt, message: Vec::new(), body: row.vote_body.clone()? })
@@ -95,7 +98,7 @@ impl Cluster {
                     done => return done,
                 }
             }
-            Some(Guard::Fsync) if node.flushed.is_none() || self.rng.random_bool(FLUSHED) => {
+            Some(Guard::Fsync) if node.flushed.is_none() || self.rng.random_bool(FLUSH_PROBABILITY) => {
                 node.flushed = Some(node.journal.clone());
             }
             Some(Guard::SingleUseOfPresignature) => {

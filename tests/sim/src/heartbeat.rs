@@ -28,11 +28,11 @@ pub(crate) struct PeerState {
 pub(crate) fn checkpoint(cluster: &Cluster, name: &NodeName, entries: &[Vec<u8>]) -> (Checkpoint, String) {
     let mut frontier = Frontier::new();
     entries.iter().for_each(|entry| frontier.append(leaf_hash(entry)));
-    let of_log = Checkpoint::of(&cluster.world.bundle.roster().cluster, name, &frontier);
+    let unsigned = Checkpoint::from_frontier(&cluster.world.bundle.roster().cluster, name, &frontier);
     let key = machine_identity(name, cluster.journal(name).machine);
     let origin = origin(&cluster.world.bundle.roster().cluster, name);
-    let note = of_log.with_signature(&origin, &key.verifying_key(), &key.sign(&of_log.unsigned_note()));
-    (of_log, note)
+    let note = unsigned.with_signature(&origin, &key.verifying_key(), &key.sign(&unsigned.unsigned_note()));
+    (unsigned, note)
 }
 
 fn hashes(journal: &Journal) -> Vec<Digest> {
@@ -112,8 +112,8 @@ impl Cluster {
         self.peer_state(to, from).record.signed.entry = Some(entry);
     }
 
-    fn peer_state(&mut self, at: &NodeName, of: &NodeName) -> &mut PeerState {
-        self.nodes.get_mut(at).expect("a node").journal.peers.entry(of.clone()).or_default()
+    fn peer_state(&mut self, at: &NodeName, peer: &NodeName) -> &mut PeerState {
+        self.nodes.get_mut(at).expect("a node").journal.peers.entry(peer.clone()).or_default()
     }
 
     /// Simulates one heartbeat, including the signatures that the receiver sends back.
@@ -125,9 +125,11 @@ impl Cluster {
         let log = hashes(self.journal(from));
         let (current, note) = checkpoint(self, from, self.journal(from).entries());
         let peer_state = self.peer_state(to, from).clone();
-        let known = peer_state.head.map_or(0, |head| head.size).min(current.size);
-        let proof =
-            ConsistencyProof { from: known, hashes: consistency_proof(&log, known).expect("a size that the log has") };
+        let known_size = peer_state.head.map_or(0, |head| head.size).min(current.size);
+        let proof = ConsistencyProof {
+            from: known_size,
+            hashes: consistency_proof(&log, known_size).expect("a size that the log has"),
+        };
         let heartbeat = HeartbeatContent { cert: &cert, earlier: &[], log: &current, proof: Some(&proof) };
         let verdict = peer_state.record.evaluate(roster, peer_state.last, peer_state.head.as_ref(), &heartbeat);
         let stored = self.peer_state(to, from);
@@ -143,14 +145,14 @@ impl Cluster {
             HeartbeatVerdict::Unproven | HeartbeatVerdict::Late => {}
         }
         let signed = stored.record.signed.verify(from, roster);
-        let own = CurrentState {
+        let sender_state = CurrentState {
             start: boot.start(),
             size: current.size,
             entry: signed.entry.as_ref().and_then(|(_, entry)| log.get(at(entry.index)).copied()),
             root: signed.log.as_ref().and_then(|signed| log.get(..at(signed.size)).map(root)),
         };
-        if find_lost_state(&signed, &own).is_some() {
-            self.peer_state(from, to).record.ahead = true;
+        if find_lost_state(&signed, &sender_state).is_some() {
+            self.peer_state(from, to).record.has_seen_lost_state = true;
         }
     }
 }

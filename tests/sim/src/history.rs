@@ -1,7 +1,7 @@
 //! The history of everything that the nodes have sent. Each message from an honest node is checked against its disk at
 //! that moment.
 
-use crate::approvers::{DESK, enough};
+use crate::approvers::{DESK, has_enough_approvals};
 use crate::byzantine::{Message, read};
 use crate::decisions::request_key;
 use crate::journal::RequestKey;
@@ -60,7 +60,7 @@ pub struct History {
     partials: BTreeMap<NodeAttempt, Vec<u8>>,
     abandonments: BTreeSet<NodeAttempt>,
     /// The request and attempt of each session at each node.
-    parts: BTreeMap<(NodeName, SessionKey), NodeAttempt>,
+    session_attempts: BTreeMap<(NodeName, SessionKey), NodeAttempt>,
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
     /// The partial signature made from each piece of one-time material.
@@ -74,7 +74,7 @@ pub struct History {
 /// The release of a partial signature for a charged request: its time, the reservation's owner and the units.
 pub(crate) struct ChargedRelease {
     pub(crate) at: UnixMillis,
-    pub(crate) by: Claimant,
+    pub(crate) claimant: Claimant,
     pub(crate) units: u128,
 }
 
@@ -87,7 +87,7 @@ impl History {
             counts: BTreeMap::new(),
             partials: BTreeMap::new(),
             abandonments: BTreeSet::new(),
-            parts: BTreeMap::new(),
+            session_attempts: BTreeMap::new(),
             materials: BTreeMap::new(),
             used: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -129,8 +129,8 @@ impl History {
             Body::Session { key, bytes } => match read(bytes) {
                 Some(Message::Statement(vote)) => _ = self.check_vote(from, node, &vote),
                 Some(Message::Partial(partial)) => {
-                    let part = self.parts[&(from.clone(), *key)].clone();
-                    self.check_partial(part, node, &partial);
+                    let node_attempt = self.session_attempts[&(from.clone(), *key)].clone();
+                    self.check_partial(node_attempt, node, &partial);
                     self.check_used_once(from, self.materials[&(from.clone(), *key)], partial);
                 }
                 Some(Message::Protocol { bytes, .. }) => {
@@ -195,7 +195,7 @@ impl History {
     ) {
         let verified = start.reserved.permit().subject().verified();
         self.record_session_key(session, &verified.intent().key);
-        self.parts.insert((at.clone(), session), (at.clone(), request_key(verified), start.attempt));
+        self.session_attempts.insert((at.clone(), session), (at.clone(), request_key(verified), start.attempt));
         if let Some(presignature) = presignature {
             self.count("session with a presignature");
             self.materials.insert((at.clone(), session), part_of(at, presignature));
@@ -216,8 +216,8 @@ impl History {
         }
     }
 
-    /// Records that a node's machine was replaced. The old machine's promises to abandon attempts no longer apply, but its released partial
-    /// signatures still exist.
+    /// Records that a node's machine was replaced. The old machine's promises to abandon attempts no longer apply, but
+    /// its released partial signatures still exist.
     pub(crate) fn record_replacement(&mut self, node: &NodeName) {
         self.abandonments.retain(|(by, ..)| by != node);
     }
@@ -257,7 +257,7 @@ impl History {
         }
         let rows = node.journal.verdicts(request);
         let verdicts: Vec<_> = rows.iter().filter_map(envelope_of).collect();
-        if !enough(reserved.intent_digest, verdicts.iter()) {
+        if !has_enough_approvals(reserved.intent_digest, verdicts.iter()) {
             self.record_violation(format!("{from} votes or releases with too few approvals"));
         }
     }
@@ -282,7 +282,7 @@ impl History {
                 .verify_with_history(|past_roster| certificate.open(past_roster))
                 .expect("an own certificate");
             let units = body.reservations.as_ref()?.buckets().iter().map(BucketReservation::amount).sum();
-            Some(ChargedRelease { at, by: body.claimant(), units })
+            Some(ChargedRelease { at, claimant: body.claimant(), units })
         };
         batch.writes.iter().filter_map(spent).collect()
     }
@@ -300,7 +300,7 @@ impl History {
             // Of several releases for one effect that happens only once, the largest counts.
             let mut most: BTreeMap<_, u128> = BTreeMap::new();
             inside.for_each(|r| {
-                let most = most.entry(r.by.exclusion_key).or_default();
+                let most = most.entry(r.claimant.exclusion_key).or_default();
                 *most = r.units.max(*most);
             });
             most.values().sum()
@@ -343,19 +343,19 @@ impl History {
 
     /// I2, I7: a partial signature is on disk before it is sent, always has the same bytes, and never follows a promise
     /// to abandon the attempt.
-    fn check_partial(&mut self, part: NodeAttempt, node: &Node, bytes: &[u8]) {
+    fn check_partial(&mut self, node_attempt: NodeAttempt, node: &Node, bytes: &[u8]) {
         self.count("partial");
-        let (from, request, attempt) = &part;
+        let (from, request, attempt) = &node_attempt;
         self.check_not_frozen(from, node, request);
         if node.journal.vote(request, *attempt).is_none() || node.journal.released(request, *attempt) != Some(bytes) {
             self.violations.push(format!("I7: {from} releases a partial signature that it has not stored"));
         }
-        if self.abandonments.contains(&part) {
+        if self.abandonments.contains(&node_attempt) {
             self.violations.push(format!("{from} releases in an attempt that it promised to abandon"));
         }
-        let known = self.partials.entry(part.clone()).or_insert_with(|| bytes.to_vec());
+        let known = self.partials.entry(node_attempt.clone()).or_insert_with(|| bytes.to_vec());
         if known != bytes {
-            self.violations.push(format!("I2: {} released two partials for one attempt", part.0));
+            self.violations.push(format!("I2: {} released two partials for one attempt", node_attempt.0));
         }
     }
 
@@ -369,15 +369,15 @@ impl History {
 
     fn check_report(&mut self, from: &NodeName, node: &Node, report: &AttemptReport) {
         let request = (report.vote.tenant.clone(), report.vote.request_id);
-        let part = (from.clone(), request, report.vote.attempt);
+        let node_attempt = (from.clone(), request, report.vote.attempt);
         match &report.outcome {
-            AttemptOutcome::Released { partial, .. } => self.check_partial(part, node, partial),
+            AttemptOutcome::Released { partial, .. } => self.check_partial(node_attempt, node, partial),
             AttemptOutcome::Abandoned(_) => {
                 self.count("promise");
-                if self.partials.contains_key(&part) {
+                if self.partials.contains_key(&node_attempt) {
                     self.record_violation(format!("{from} promises to abandon what it released"));
                 }
-                self.abandonments.insert(part);
+                self.abandonments.insert(node_attempt);
             }
         }
     }

@@ -29,7 +29,7 @@ use tally_signer::reservations::holds::Holds;
 use tally_signer::session::{Failure, Members};
 use tally_signer::veto::while_bundle_active;
 
-fn name_of(intent: &Intent) -> RequestKey {
+fn request_key_of(intent: &Intent) -> RequestKey {
     (intent.tenant.clone(), intent.request_id)
 }
 
@@ -116,14 +116,15 @@ impl Host for SimHost {
     }
 
     fn try_lock(&self, intent: &Intent) -> Option<Rc<()>> {
-        self.with(|cluster, at| cluster.live(at).try_lock(name_of(intent)))
+        self.with(|cluster, at| cluster.live(at).try_lock(request_key_of(intent)))
     }
 
     fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<InboxHandle, Refusal> {
         self.with(|cluster, at| cluster.open_inbox(at, session, members))
     }
 
-    /// Unlike a real node, a simulated one does not count leftover pending-check markers as interruptions when it starts. Simulated crashes are so frequent that peers would soon be blocked (see [`tally_signer::checks`]).
+    /// Unlike a real node, a simulated one does not count leftover pending-check markers as interruptions when it
+    /// starts. Simulated crashes are so frequent that peers would soon be blocked (see [`tally_signer::checks`]).
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
         let times = self.with(|cluster, at| cluster.journal(at).interruptions(&record.name, peer));
         checks::check_interruptions(times, &record.name, self.name(), peer)
@@ -138,11 +139,11 @@ impl Host for SimHost {
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.read_attempts(at, &name_of(intent))))
+        Ok(self.with(|cluster, at| cluster.read_attempts(at, &request_key_of(intent))))
     }
 
     fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.journal(at).inherited(&name_of(intent)).cloned()))
+        Ok(self.with(|cluster, at| cluster.journal(at).inherited(&request_key_of(intent)).cloned()))
     }
 
     /// The simulation's clients cancel nothing.
@@ -188,6 +189,6 @@ impl LimitBuckets for SimHost {
         read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
     ) -> Result<T, Refusal> {
         let ledger = self.with(|cluster, at| cluster.journal(at).bucket(&charge.bucket));
-        Ok(read(&ledger, &mut FreeBudget::of(&ledger, charge, now)))
+        Ok(read(&ledger, &mut FreeBudget::from_ledger(&ledger, charge, now)))
     }
 }

@@ -4,14 +4,14 @@
 //! The network loses, duplicates and reorders packets, and partitions. Disks are slow, nodes crash before and after
 //! writes, calls are dropped, and leaders race. Both members and leaders can be malicious.
 //!
-//! Does: runs a schedule (one sequence of events and faults), records everything that the nodes send, and reports violated invariants. The same seed
-//! produces the same schedule.
+//! Does: runs a schedule (one sequence of events and faults), records everything that the nodes send, and reports
+//! violated invariants. The same seed produces the same schedule.
 //!
 //! The invariants are as follows. A request has one digest (I1), and a nonce has one partial signature (I2, I3).
-//! Certified reservations are disjoint, and no limit is exceeded (I4, I5). Every partial signature and vote is durable before it is sent (I7,
-//! I8). No honest node is banned (I13). No node uses a key that it knows to be frozen. No node votes or releases for a
-//! request that was rejected or has too few approvals. A request's result never changes (I14). The audit logs verify
-//! together (I15). Every request completes once the faults stop.
+//! Certified reservations are disjoint, and no limit is exceeded (I4, I5). Every partial signature and vote is durable
+//! before it is sent (I7, I8). No honest node is banned (I13). No node uses a key that it knows to be frozen. No node
+//! votes or releases for a request that was rejected or has too few approvals. A request's result never changes (I14).
+//! The audit logs verify together (I15). Every request completes once the faults stop.
 //!
 //! Does not: use sockets, files, clocks, threads, or any code of `apps/node/`. `dkls23-core` draws its own randomness,
 //! so with ECDSA keys a seed fixes the schedule but not the bytes.

@@ -35,11 +35,11 @@ pub(crate) struct MaliciousLeader {
     /// `None` while it behaves correctly.
     attack: Option<Attack>,
     /// Intents of clients that it may use as it likes.
-    spare: Vec<Envelope>,
+    spare_intents: Vec<Envelope>,
     sessions: BTreeMap<SessionKey, LedSession>,
     rpcs: BTreeMap<u64, SessionKey>,
     /// The first unit of the limit bucket that it has not reserved.
-    free: u128,
+    next_free_unit: u128,
     /// The genuine approvals of the request that it leads, and the ones that it shows to others.
     approvals: Vec<Envelope>,
     false_approvals: Vec<Envelope>,
@@ -75,14 +75,14 @@ struct LedSession {
 
 impl Cluster {
     /// Makes this node the malicious leader. `spare_intents` holds client intents that it may misuse.
-    pub fn corrupt_leader(&mut self, node: &NodeName, spare: Vec<Envelope>) {
+    pub fn corrupt_leader(&mut self, node: &NodeName, spare_intents: Vec<Envelope>) {
         self.attacker = Some(MaliciousLeader {
             node: node.clone(),
             attack: Some(Attack::None),
-            spare,
+            spare_intents,
             sessions: BTreeMap::new(),
             rpcs: BTreeMap::new(),
-            free: 0,
+            next_free_unit: 0,
             approvals: Vec::new(),
             false_approvals: Vec::new(),
             recorded: Recorded::default(),

@@ -79,8 +79,9 @@ impl Node {
         let boot = Arc::new(next_incarnation(&mut self.journal, world, name, seed, now));
         let load = |record: &[u8], share: &[u8], state| {
             let record = Arc::new(KeyRecord::from_bytes(record).expect("an own record"));
-            let own = |bytes: &[u8]| KeyShare::from_bytes(&SecretBytes::new(bytes.to_vec())).expect("an own share");
-            let share = (!share.is_empty()).then(|| Arc::new(own(share)));
+            let decode_share =
+                |bytes: &[u8]| KeyShare::from_bytes(&SecretBytes::new(bytes.to_vec())).expect("an own share");
+            let share = (!share.is_empty()).then(|| Arc::new(decode_share(share)));
             LoadedKey { record, state, share }
         };
         let keys = self.journal.keys().map(|(name, k)| (name.clone(), load(&k.record, &k.share, k.state))).collect();

@@ -18,7 +18,7 @@ use tally_policy::Bundle;
 use tally_ports::store::{BundleWrite, Write, WriteBatch};
 
 /// The probability, per event, that a lagging node receives the next bundle, or that a new machine retries state sync.
-const CATCH_UP: f64 = 0.03;
+const CATCH_UP_PROBABILITY: f64 = 0.03;
 
 fn name_of(bundle: &Bundle) -> BundleName {
     BundleName { version: bundle.version(), digest: bundle.digest() }
@@ -77,7 +77,11 @@ impl Cluster {
 
     /// Reconnects a node's previous machine in place of its current one, as if the previous one had never been lost.
     pub fn swap_machines(&mut self, name: &NodeName) {
-        let at = self.replaced_disks.iter().rposition(|(of, _)| of == name).expect("a seat that has had two machines");
+        let at = self
+            .replaced_disks
+            .iter()
+            .rposition(|(disk_node, _)| disk_node == name)
+            .expect("a seat that has had two machines");
         let (_, journal) = self.replaced_disks.remove(at);
         self.install_machine(name, journal);
     }
@@ -132,7 +136,7 @@ impl Cluster {
     }
 
     pub(crate) fn maybe_catch_up(&mut self, at: &NodeName) {
-        if self.catches_up && self.is_up(at) && self.rng.random_bool(CATCH_UP) && !self.activate_next(at) {
+        if self.catches_up && self.is_up(at) && self.rng.random_bool(CATCH_UP_PROBABILITY) && !self.activate_next(at) {
             self.begin_sync(at);
         }
     }

@@ -42,7 +42,7 @@ impl SimHost {
             Body::Propose { rpc, request } => {
                 let reply = |response| reply(Body::ProposeReply { rpc, response });
                 match self.join(from, &request).await {
-                    Ok(ProposalResponse::Joined(JoinedSession { guards: _held, inbox, start, presigned })) => {
+                    Ok(ProposalResponse::Joined(JoinedSession { guards: _held, inbox, inputs: start, presigned })) => {
                         reply(Ok(ProposalResponse::Joined(())));
                         // The driver has noted a failure and told the other members.
                         let _ = drive(self, inbox, start, presigned).await;

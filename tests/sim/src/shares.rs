@@ -175,8 +175,11 @@ impl ShareChangeRun {
     fn reports(&mut self) -> Reports {
         let reachable = self.reachable();
         let report = |node: NodeName| {
-            let own = Report::own(&self.disks[&node].as_store(), &self.first.name, None).expect("rows");
-            (node.clone(), if self.is_malicious(&node) { Report { last: 0, has_share: true, ..own } } else { own })
+            let own = Report::from_store(&self.disks[&node].as_store(), &self.first.name, None).expect("rows");
+            (
+                node.clone(),
+                if self.is_malicious(&node) { Report { highest_epoch: 0, has_share: true, ..own } } else { own },
+            )
         };
         reachable.into_iter().map(report).collect()
     }
@@ -188,7 +191,7 @@ impl ShareChangeRun {
             report
                 .certificate
                 .as_ref()
-                .and_then(|certificate| certificate.holders.claimed())
+                .and_then(|certificate| certificate.holders.unverified_record())
                 .is_some_and(|record| record != own)
         });
         let rows = self.disks[node].as_store().key_epochs(&own.name).expect("rows");

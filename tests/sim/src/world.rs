@@ -57,7 +57,8 @@ permit (principal in Group::"payouts", action == Action::"unfreeze", resource);
 permit (principal in Group::"payouts", action == Action::"create_key", resource);
 "#;
 
-/// Only for [`World::of_lists`]: adding this rule everywhere would change the bundle digest that the results in `tests/compat/examples` contain.
+/// Only for [`World::with_digest_lists`]: adding this rule everywhere would change the bundle digest that the results
+/// in `tests/compat/examples` contain.
 const RULE_FOR_LISTS: &str = r#"
 @id("inputs")
 permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");
@@ -101,15 +102,15 @@ pub struct World {
 impl World {
     /// Creates a cluster with these numbers of signers and witnesses.
     pub fn new(signers: u8, witnesses: u8, limit: Option<Limit>) -> Self {
-        Self::of(signers, witnesses, limit, false)
+        Self::build(signers, witnesses, limit, false)
     }
 
     /// A cluster whose Taproot key signs three digests of each [note](Self::note), each with a different child key.
-    pub fn of_lists(signers: u8) -> Self {
-        Self::of(signers, 0, None, true)
+    pub fn with_digest_lists(signers: u8) -> Self {
+        Self::build(signers, 0, None, true)
     }
 
-    fn of(signers: u8, witnesses: u8, limit: Option<Limit>, signs_lists: bool) -> Self {
+    fn build(signers: u8, witnesses: u8, limit: Option<Limit>, signs_lists: bool) -> Self {
         let (client, desk) = client_keys();
         let names: Vec<_> = (1..=signers + witnesses).map(node_name).collect();
         let mut roster = String::from("cluster = \"sim\"\ngroups = [\"payouts\"]\n");
@@ -179,7 +180,7 @@ impl World {
     /// A request for new shares.
     pub(crate) fn new_shares(&self, id: u8, key: &KeyName, params: &ShareChangeParams) -> Envelope {
         let (action, kind) = (params.change.action(), ContentKind::ShareOrder);
-        self.sign_intent(&Intent { action, kind, content: params.to_bytes(), ..blank(id, key.as_str()) })
+        self.sign_intent(&Intent { action, kind, content: params.to_bytes(), ..base_intent(id, key.as_str()) })
     }
 
     /// All bundles, oldest first.
@@ -221,17 +222,17 @@ impl World {
                 merkle_root: (child == 1).then_some(Digest([id; 32])),
             };
             let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&[0, 1, 2].map(raw)));
-            return self.sign_intent(&Intent { kind, content, purpose: Purpose::Raw, ..blank(id, NOTES) });
+            return self.sign_intent(&Intent { kind, content, purpose: Purpose::Raw, ..base_intent(id, NOTES) });
         }
         let steps = if id.is_multiple_of(2) { Vec::new() } else { vec![0, id.into()] };
         let path = DerivationPath::new(steps).expect("a short path");
-        self.sign_intent(&Intent { path, content: text.as_bytes().to_vec(), ..blank(id, NOTES) })
+        self.sign_intent(&Intent { path, content: text.as_bytes().to_vec(), ..base_intent(id, NOTES) })
     }
 
     /// A request from the client `desk` to sign a message, which needs approval.
     pub fn note_needing_approval(&self, id: u8, text: &str) -> Envelope {
         let client = ClientId::parse(DESK).expect("a name");
-        let intent = Intent { client, content: text.as_bytes().to_vec(), ..blank(id, NOTES) };
+        let intent = Intent { client, content: text.as_bytes().to_vec(), ..base_intent(id, NOTES) };
         self.desk.seal(PAYLOAD_TYPE, intent.to_bytes())
     }
 
@@ -255,7 +256,7 @@ impl World {
             chain: "eip155:1".into(),
             path: DerivationPath::new(vec![0, child]).expect("a short path"),
             content,
-            ..blank(id, HOT)
+            ..base_intent(id, HOT)
         })
     }
 
@@ -271,7 +272,7 @@ impl World {
             kind: ContentKind::KeySpec,
             purpose,
             content: KeySpec { scheme, threshold, purpose }.to_bytes(),
-            ..blank(250, name)
+            ..base_intent(250, name)
         })
     }
 
@@ -282,7 +283,7 @@ impl World {
             kind: ContentKind::FreezeSpec,
             content: FreezeSpec { scope: scope.clone() }.to_bytes(),
             key: scope.intent_key().expect("a name"),
-            ..blank(id, NOTES)
+            ..base_intent(id, NOTES)
         })
     }
 
@@ -293,7 +294,7 @@ impl World {
             kind: ContentKind::UnfreezeSpec,
             content: UnfreezeSpec { scope: scope.clone(), lifts }.to_bytes(),
             key: scope.intent_key().expect("a name"),
-            ..blank(id, NOTES)
+            ..base_intent(id, NOTES)
         })
     }
 
@@ -306,7 +307,7 @@ fn client_keys() -> (SigningKey, SigningKey) {
     (SigningKey::ed25519(&[200; 32]), SigningKey::ed25519(&[201; 32]))
 }
 
-fn blank(id: u8, key: &str) -> Intent {
+fn base_intent(id: u8, key: &str) -> Intent {
     Intent {
         request_id: RequestId([id; 16]),
         tenant: Tenant::parse("acme").expect("a name"),

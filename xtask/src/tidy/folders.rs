@@ -72,7 +72,9 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
         return Vec::new();
     }
     let finding = |line, rule, advice| Finding { path: file.path.clone(), line, rule, advice };
-    let Some((own, folder)) = place(&module).filter(|(_, folder)| *folder == name || !GROUPS.contains(folder)) else {
+    let Some((layer_index, folder)) =
+        layer_of(&module).filter(|(_, folder)| *folder == name || !GROUPS.contains(folder))
+    else {
         let advice = format!(
             "`{name}` has no place among the folders of `apps/node/`: put the file into one, or add it to `ORDER`"
         );
@@ -85,12 +87,12 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
         let continues_path = matches!(tokens.get(..at), Some([.., a, b]) if a.text == ":" && b.text == ":");
         let begins_path = matches!(token.text.as_str(), "crate" | "super") && !continues_path;
         let used = if begins_path { paths(rest, &module) } else { Vec::new() };
-        for (_, name) in used.iter().filter_map(|path| place(path)).filter(|(used, _)| *used < own) {
+        for (_, name) in used.iter().filter_map(|path| layer_of(path)).filter(|(used, _)| *used < layer_index) {
             let advice =
                 format!("`{folder}` is below `{name}` and must not use it: move what it needs down, or this file up");
             findings.push(finding(token.line, "folders", advice));
         }
-        if folder != WRITER && writes(rest) {
+        if folder != WRITER && is_store_commit(rest) {
             let advice =
                 format!("write batches must reach the store through `{WRITER}.rs`, where they are counted and tested");
             findings.push(finding(token.line, "door", advice));
@@ -100,7 +102,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
 }
 
 /// The folder that contains a module or an item, and its position in [`ORDER`].
-fn place(path: &[String]) -> Option<(usize, &'static str)> {
+fn layer_of(path: &[String]) -> Option<(usize, &'static str)> {
     let path = path.join("/") + "/";
     let containing = ORDER.iter().copied().enumerate().filter(|(_, folder)| path.starts_with(&format!("{folder}/")));
     containing.max_by_key(|(_, folder)| folder.len())
@@ -137,6 +139,6 @@ fn paths(tokens: &[Token], module: &[String]) -> Vec<Vec<String>> {
 }
 
 /// Whether `tokens` starts with `store.commit`.
-fn writes(tokens: &[Token]) -> bool {
+fn is_store_commit(tokens: &[Token]) -> bool {
     matches!(tokens, [store, dot, commit, ..] if store.text == "store" && dot.text == "." && commit.text == "commit")
 }

@@ -55,13 +55,14 @@ fn ignored_tests(tokens: &[Token]) -> Vec<usize> {
 
 /// Lines of `comment` with a to-do marker that has no issue number.
 fn todos_without_issue(comment: &Comment) -> Vec<usize> {
-    let named = |rest: &str| {
+    let has_issue_number = |rest: &str| {
         let issue = rest.strip_prefix("(#").and_then(|rest| rest.split_once(')')).map(|(issue, _)| issue);
         issue.is_some_and(|issue| !issue.is_empty() && issue.chars().all(|c| c.is_ascii_digit()))
     };
-    let nameless = |line: &&str| ["TODO", "FIXME"].iter().any(|mark| line.split(mark).skip(1).any(|rest| !named(rest)));
+    let lacks_issue_number =
+        |line: &&str| ["TODO", "FIXME"].iter().any(|mark| line.split(mark).skip(1).any(|rest| !has_issue_number(rest)));
     let lines = comment.text.lines().enumerate();
-    lines.filter(|(_, line)| nameless(line)).map(|(offset, _)| comment.line + offset).collect()
+    lines.filter(|(_, line)| lacks_issue_number(line)).map(|(offset, _)| comment.line + offset).collect()
 }
 
 fn is_crate_root(file: &SourceFile) -> bool {

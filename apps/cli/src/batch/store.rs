@@ -41,7 +41,7 @@ impl BatchStore {
         if let Some(intents) = self.read(profile).filter(|stored| intents_match(stored, requests)) {
             return Ok((intents, true));
         }
-        let intents = requests.iter().map(|params| params.clone().seal(profile)).collect::<Result<Vec<_>, _>>()?;
+        let intents = requests.iter().map(|params| params.clone().sign(profile)).collect::<Result<Vec<_>, _>>()?;
         self.prune();
         // If the write fails, the batch can still be signed but not resumed.
         let _ = self.write(&intents);
@@ -60,7 +60,7 @@ impl BatchStore {
         let mut renewed = Vec::new();
         for at in expired {
             let (params, intent) = requests.get(*at).zip(intents.get_mut(*at)).context("the batch has no such line")?;
-            *intent = params.clone().seal(profile)?;
+            *intent = params.clone().sign(profile)?;
             renewed.push(intent.clone());
         }
         if !renewed.is_empty() {

@@ -110,7 +110,7 @@ impl TlsOwner {
     }
 
     /// Writes the certificate request for a key, and reports it with the enrolment file and the next steps.
-    pub fn request(&self, key: &KeyPair, next_step: &str) -> anyhow::Result<CommandOutput> {
+    pub fn write_csr(&self, key: &KeyPair, next_step: &str) -> anyhow::Result<CommandOutput> {
         let (name, subject_args) = match &self.subject {
             Subject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),
             Subject::Client(id) => ("client.csr", format!("--client {id}")),

@@ -46,7 +46,7 @@ impl Install {
             .into());
         }
         let authorities = self.authorities(&tls.ca)?;
-        check(&holder, &chain, &authorities)
+        verify_chain(&holder, &chain, &authorities)
             .map_err(|why| UsageError(format!("nodes would refuse {cert_path}: {why}")))?;
         [&tls.ca, &tls.cert].into_iter().try_for_each(|file| must_hold_no_key(file))?;
         let mut next = Vec::new();
@@ -132,7 +132,7 @@ fn promote_next_key(holder: &TlsOwner, hash: &str) -> anyhow::Result<Option<Path
 }
 
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
-fn check(holder: &TlsOwner, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
+fn verify_chain(holder: &TlsOwner, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
     let uri = holder.subject.uri(&holder.cluster);
     anyhow::ensure!(
         chain.first.uris == [uri.as_str()],

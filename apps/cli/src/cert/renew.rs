@@ -58,7 +58,7 @@ impl Renew {
         let Some(enrolment) = holder.enrolment.as_mut().filter(|_| self.new_key) else {
             // The roster does not change, so the enrolment file is not needed.
             holder.enrolment = None;
-            return holder.request(&key, &format!("Then: tally cert install {dir} CERT"));
+            return holder.write_csr(&key, &format!("Then: tally cert install {dir} CERT"));
         };
         match &mut enrolment.entry {
             Entry::Node(node) => node.tls_spki_sha256 = pem::spki_sha256(&key),
@@ -66,7 +66,7 @@ impl Renew {
         }
         disk::replace(&self.dir.join(ENROLMENT_FILE), enrolment.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
-        holder.request(
+        holder.write_csr(
             &key,
             &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"),
         )

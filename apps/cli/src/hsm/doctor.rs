@@ -90,9 +90,14 @@ impl Doctor {
         if !output.status.success() {
             bail!("{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr).trim());
         }
-        let what = || format!("{} gave no report that can be parsed; check that it has the same version as tally", program.display());
-        let document: Value = serde_json::from_slice(&output.stdout).with_context(what)?;
-        let report = Report::deserialize(&document).with_context(what)?;
+        let no_report_message = || {
+            format!(
+                "{} gave no report that can be parsed; check that it has the same version as tally",
+                program.display()
+            )
+        };
+        let document: Value = serde_json::from_slice(&output.stdout).with_context(no_report_message)?;
+        let report = Report::deserialize(&document).with_context(no_report_message)?;
         if let (Some(out), Some(capability)) = (&self.out, &report.capability) {
             write_new(out, capability)?;
         }

@@ -18,12 +18,12 @@ pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
     let healthy = responses.iter().all(|(_, response)| response.as_ref().is_ok_and(|node| node.hsm.error.is_none()));
     let exit = if healthy { Exit::Done } else { Exit::Unavailable };
-    let text: Vec<_> = responses.iter().map(|(endpoint, response)| block(endpoint, response)).collect();
-    let hsms: Vec<_> = responses.iter().map(|(endpoint, response)| document(endpoint, response)).collect();
+    let text: Vec<_> = responses.iter().map(|(endpoint, response)| status_text(endpoint, response)).collect();
+    let hsms: Vec<_> = responses.iter().map(|(endpoint, response)| status_json(endpoint, response)).collect();
     Ok(CommandOutput::with_exit(exit, text.join("\n"), json!({ "well": healthy, "tokens": hsms })))
 }
 
-fn block(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
     let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
@@ -71,7 +71,7 @@ fn hsm_lines(hsm: &HsmInfo, canary: &str) -> Vec<String> {
     lines
 }
 
-fn document(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
+fn status_json(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
     match response {
         Ok(node) => json!({ "endpoint": endpoint, "up": true, "node": node.node.as_str(), "hsm": node.hsm }),
         Err(error) => json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
@@ -87,7 +87,7 @@ mod tests {
     fn each_hsm_is_shown_with_its_own_canary() {
         let mut node = node("node-1");
         node.hsm.standby = Some(Box::new(node.hsm.clone()));
-        let text = block("a", &Ok(node));
+        let text = status_text("a", &Ok(node));
         let canaries: Vec<_> = text.lines().filter(|line| line.contains("canary")).collect();
         let [primary, standby] = canaries.as_slice() else { panic!("{text}") };
         assert!(primary.contains("the identity key last signed never"), "{primary}");

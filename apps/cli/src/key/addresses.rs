@@ -107,8 +107,8 @@ impl AddressFormat {
         kind: &AddressTypeArg,
     ) -> Result<Self, UsageError> {
         let unsupported = |why: String| Err(UsageError(format!("key {} has no such address: {why}", key.name)));
-        let main = network.map(Network::main);
-        let (fits, requirement) = match main {
+        let mainnet = network.map(Network::main);
+        let (scheme_matches, requirement) = match mainnet {
             None => (
                 scheme == Scheme::EcdsaSecp256k1,
                 "EVM chains take keys of scheme ecdsa-secp256k1; try --chain bitcoin or solana",
@@ -118,25 +118,36 @@ impl AddressFormat {
                 (scheme != Scheme::Ed25519, "Bitcoin takes keys of scheme ecdsa-secp256k1 or schnorr-secp256k1-taproot")
             }
         };
-        let own = key.network.as_deref().or(main.map(Network::chain)).map(|own| (own, Network::of_chain(own)));
-        match (network, own) {
-            _ if !fits => return unsupported(requirement.into()),
-            (None, Some((_, Some(own)))) => return unsupported(format!("it belongs to {own}; give --chain {own}")),
+        let key_network = key
+            .network
+            .as_deref()
+            .or(mainnet.map(Network::chain))
+            .map(|key_network| (key_network, Network::of_chain(key_network)));
+        match (network, key_network) {
+            _ if !scheme_matches => return unsupported(requirement.into()),
+            (None, Some((_, Some(key_network)))) => {
+                return unsupported(format!("it belongs to {key_network}; give --chain {key_network}"));
+            }
             (Some(_), _) if key.purpose != Purpose::Transaction && scheme != Scheme::Taproot => {
                 return unsupported(format!(
                     "its purpose is {}, and only a key with the purpose `transaction` can spend",
                     key.purpose
                 ));
             }
-            (Some(requested), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(requested) => {
-                return unsupported(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
+            (Some(requested), Some((chain, key_network)))
+                if key.purpose == Purpose::Transaction && key_network != Some(requested) =>
+            {
+                return unsupported(format!(
+                    "it belongs to {} (networks.toml)",
+                    key_network.map_or(chain, |key_network| key_network.name())
+                ));
             }
             _ => {}
         }
         Ok(match (network, kind.kind) {
-            (Some(network), kind) if main == Some(Network::Bitcoin) => {
+            (Some(network), kind) if mainnet == Some(Network::Bitcoin) => {
                 match kind.unwrap_or(AddressType::default_for(scheme)) {
-                    kind if AddressType::of(scheme).contains(&kind) => Self::Bitcoin(network, kind),
+                    kind if AddressType::for_scheme(scheme).contains(&kind) => Self::Bitcoin(network, kind),
                     kind => return unsupported(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
                 }
             }
@@ -218,8 +229,9 @@ impl Addresses {
         let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
-        let own = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
-        let form = AddressFormat::select(&key, wallet.scheme, self.chain.map_or(own, Chain::network), &self.kind)?;
+        let key_network = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
+        let form =
+            AddressFormat::select(&key, wallet.scheme, self.chain.map_or(key_network, Chain::network), &self.kind)?;
         let (mut lines, mut listed) = (Vec::new(), Vec::<Value>::new());
         for index in self.from..self.from.saturating_add(self.count).max(self.from) {
             let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
@@ -255,7 +267,8 @@ impl AccountArgs {
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
             return Err(UsageError(
                 "an account path has at most 3 levels: a derivation path has at most 5, and each address adds 2 \
-                 (branch and index)".into(),
+                 (branch and index)"
+                    .into(),
             )
             .into());
         }
@@ -282,17 +295,22 @@ impl AccountArgs {
         out: Printer,
     ) -> anyhow::Result<CommandOutput> {
         let (account, network, kind) = self.read(client, kind, out).await?;
-        let [both, receive, change] = ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
-        let (usual, electrum) = (account.descriptor_with_standard_origin(kind), account.slip132(kind));
-        let mut lines = vec![both.clone()];
+        let [multipath_descriptor, receive, change] =
+            ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
+        let (with_standard_origin, electrum) = (account.descriptor_with_standard_origin(kind), account.slip132(kind));
+        let mut lines = vec![multipath_descriptor.clone()];
         if account.xpub().is_some() {
-            lines.extend([field("receive", &receive), field("change", &change), field("for Sparrow", &usual)]);
+            lines.extend([
+                field("receive", &receive),
+                field("change", &change),
+                field("for Sparrow", &with_standard_origin),
+            ]);
             lines.extend(electrum.iter().map(|key| field("for Electrum", key)));
         }
         lines.extend((kind != AddressType::P2tr).then(|| field("as a cosigner", account.with_origin())));
         let json = json!({
             "key": self.name.as_str(), "path": self.path.to_string(), "chain": network.name(), "type": kind.as_str(),
-            "descriptor": both, "receive": receive, "change": change, "with_usual_origin": usual, "slip132": electrum,
+            "descriptor": multipath_descriptor, "receive": receive, "change": change, "with_usual_origin": with_standard_origin, "slip132": electrum,
             "cosigner": account.with_origin(),
         });
         Ok(CommandOutput::success(lines.join("\n"), json))

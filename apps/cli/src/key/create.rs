@@ -1,6 +1,6 @@
 //! `tally key create`: creates a threshold key by distributed key generation, or a key in one node's HSM.
 
-use super::show::record;
+use super::show::key_text;
 use crate::intents::IntentStore;
 use serde_json::Value;
 use tally_cli_support::input;
@@ -69,7 +69,7 @@ impl Create {
         let created = client.create_key(&prepared.intent).await;
         drop(progress);
         let created = store.finish(&prepared, created)?;
-        let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.key));
+        let text = format!("PERMITTED by rule {}\n{}", created.rule, key_text(&created.key));
         let mut document = serde_json::to_value(&created.key)?;
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "permitted".into());
@@ -95,7 +95,7 @@ impl Create {
         }
         let n = match self.of {
             Some(n) => n,
-            None => signers(&client.node().await?)?,
+            None => count_signers(&client.node().await?)?,
         };
         let threshold = Threshold::new(t, n).map_err(|e| UsageError(e.to_string()))?;
         let purpose = self.purpose.unwrap_or(default_purpose(scheme));
@@ -122,7 +122,7 @@ impl Create {
     }
 }
 
-fn signers(node: &NodeInfo) -> anyhow::Result<u32> {
+fn count_signers(node: &NodeInfo) -> anyhow::Result<u32> {
     let roles = node.peers.iter().map(|peer| peer.role).chain([node.role]);
     Ok(u32::try_from(roles.filter(|role| *role == NodeRole::Signer).count())?)
 }

@@ -45,7 +45,7 @@ pub struct Shares {
 }
 
 /// Refuses a name that is given twice: another node was probably meant.
-pub fn distinct(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, UsageError> {
+pub fn reject_duplicates(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, UsageError> {
     let mut all = BTreeSet::new();
     match nodes.into_iter().find(|node| !all.insert(node.clone())) {
         Some(duplicate) => Err(UsageError(format!("{duplicate} is named twice; list each node once"))),

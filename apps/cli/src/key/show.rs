@@ -9,14 +9,14 @@ use tally_domain::Network;
 
 /// Lists keys, one per line.
 pub fn list(keys: &[KeyInfo]) -> CommandOutput {
-    let shape = |k: &KeyInfo| match &k.backing {
+    let backing_text = |k: &KeyInfo| match &k.backing {
         KeyBacking::Threshold { threshold, .. } => format!("{} of {}", threshold.t(), threshold.n()),
         KeyBacking::Hsm { home, .. } | KeyBacking::Kek { home, .. } => format!("HSM of {home}"),
     };
     let widest = |cell: &dyn Fn(&KeyInfo) -> usize| keys.iter().map(cell).max().unwrap_or_default();
-    let names = widest(&|k| k.name.as_str().len());
-    let schemes = widest(&|k| k.backing.scheme().len());
-    let shapes = widest(&|k| shape(k).len());
+    let name_width = widest(&|k| k.name.as_str().len());
+    let scheme_width = widest(&|k| k.backing.scheme().len());
+    let backing_width = widest(&|k| backing_text(k).len());
     let line = |k: &KeyInfo| {
         let public = match &k.backing {
             KeyBacking::Kek { check_value, .. } => format!("check value {check_value}"),
@@ -27,9 +27,9 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
             if k.not_backed_up_at.as_ref().is_some_and(|nodes| !nodes.is_empty()) { "  not backed up" } else { "" };
         let (scheme, purpose) = (k.backing.scheme(), k.purpose.as_str());
         format!(
-            "{:<names$}  {scheme:<schemes$}  {:<shapes$}  {purpose:<11}  {:<8}  {public}{backup}",
+            "{:<name_width$}  {scheme:<scheme_width$}  {:<backing_width$}  {purpose:<11}  {:<8}  {public}{backup}",
             k.name.as_str(),
-            shape(k),
+            backing_text(k),
             k.state
         )
     };
@@ -41,7 +41,7 @@ pub fn list(keys: &[KeyInfo]) -> CommandOutput {
 /// Shows one key, the freezes that cover it, and the nodes that can currently sign with it.
 pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> CommandOutput {
     let covering: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
-    let mut lines = vec![record(k)];
+    let mut lines = vec![key_text(k)];
     lines.extend(
         signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())),
     );
@@ -51,7 +51,7 @@ pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealt
 }
 
 /// Formats one key as text.
-pub fn record(k: &KeyInfo) -> String {
+pub fn key_text(k: &KeyInfo) -> String {
     let mut lines = vec![format!("key {}", k.name), field("scheme", k.backing.scheme())];
     match &k.backing {
         KeyBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => {
@@ -85,9 +85,11 @@ pub fn record(k: &KeyInfo) -> String {
         nodes => field("backup", format!("not backed up at {}; see `tally recovery status`", nodes.join(", "))),
     }));
     let network = k.network.as_deref().map(|chain| (chain, Network::of_chain(chain)));
-    lines.extend(network.map(|(chain, known)| field("network", known.map_or(chain, |known| known.name()))));
+    lines.extend(network.map(|(chain, parsed_network)| {
+        field("network", parsed_network.map_or(chain, |parsed_network| parsed_network.name()))
+    }));
     // A Bitcoin key signs for no EVM chain, so funds sent to its EVM address would be stuck.
-    let is_for_evm = network.is_none_or(|(_, known)| known.is_none());
+    let is_for_evm = network.is_none_or(|(_, parsed_network)| parsed_network.is_none());
     lines.extend(k.evm_address.as_ref().filter(|_| is_for_evm).map(|address| field("address", address)));
     lines.join("\n")
 }

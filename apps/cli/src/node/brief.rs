@@ -14,7 +14,7 @@ pub fn verdict(up: usize, all: usize, problem_count: usize) -> String {
     }
 }
 
-pub fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+pub fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
     let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
@@ -25,7 +25,7 @@ pub fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Strin
         "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reached} of {peers} peers",
         node.node, node.version, node.bundle_version
     )];
-    lines.extend(super::Validity::of(node).warning().map(|warning| field("bundle", warning)));
+    lines.extend(super::BundleValidity::from_node(node).warning().map(|warning| field("bundle", warning)));
     lines.extend(certificates::lines(node));
     lines.extend(replicas::lines(node));
     lines.extend(state_sync::lines(node));

@@ -18,7 +18,7 @@ const EXPIRY_NEAR_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The remaining validity of a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Validity {
+pub enum BundleValidity {
     /// An unsigned policy directory, which does not expire.
     Unlimited,
     /// Valid for longer than [`EXPIRY_NEAR_MS`].
@@ -29,9 +29,9 @@ pub enum Validity {
     Expired(UnixMillis),
 }
 
-impl Validity {
+impl BundleValidity {
     /// Returns the validity of a node's bundle, by the node's own clock.
-    pub fn of(node: &NodeInfo) -> Self {
+    pub fn from_node(node: &NodeInfo) -> Self {
         let Some(until) = node.bundle_not_after else { return Self::Unlimited };
         match until.0.checked_sub(node.time.0).filter(|left| *left > 0) {
             None => Self::Expired(until),
@@ -88,7 +88,7 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
         if node.hsm.error.is_some() || standby.is_some_and(|standby| standby.error.is_some()) {
             found.push(format!("an HSM of {} does not work", node.node));
         }
-        if let over @ Validity::Expired(_) = Validity::of(node) {
+        if let over @ BundleValidity::Expired(_) = BundleValidity::from_node(node) {
             found.push(format!("the bundle of {} {}", node.node, over.describe()));
         }
     }
@@ -100,26 +100,28 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
     found.extend(skewed_clocks(responses).iter().map(|(node, off)| {
         format!("the clock of {node} is {}, compared with most nodes: correct it", format_offset(*off))
     }));
-    found.extend(VoterAvailability::of(responses).filter(|votes| !votes.has_quorum()).map(|votes| votes.describe()));
+    found.extend(
+        VoterAvailability::from_responses(responses).filter(|votes| !votes.has_quorum()).map(|votes| votes.describe()),
+    );
     found
 }
 
 /// Returns the nodes whose clock offset from the majority is too large for votes on limits, with their offsets.
 pub fn skewed_clocks(responses: &[NodeResponse<'_>]) -> BTreeMap<NodeName, i64> {
-    let mut off = BTreeMap::new();
+    let mut skewed = BTreeMap::new();
     for node in responses.iter().filter_map(|(_, response)| response.as_ref().ok()) {
         let peer_offsets =
             || node.peers.iter().filter(|p| p.reachable).filter_map(|p| Some((&p.node, p.clock_offset_ms?)));
         let majority_offset = median_offset(peer_offsets().map(|(_, offset)| offset));
         if is_skewed(majority_offset) {
-            off.insert(node.node.clone(), majority_offset.saturating_neg());
+            skewed.insert(node.node.clone(), majority_offset.saturating_neg());
             continue;
         }
         for (peer, offset) in peer_offsets().filter(|(_, offset)| is_skewed(*offset)) {
-            off.entry(peer.clone()).or_insert(offset);
+            skewed.entry(peer.clone()).or_insert(offset);
         }
     }
-    off
+    skewed
 }
 
 /// Returns whether a clock offset exceeds the tolerance.
@@ -137,7 +139,7 @@ pub struct VoterAvailability {
 
 impl VoterAvailability {
     /// Uses the views of the responding signers, because signers lead requests. `None` if no usable signer responds.
-    pub fn of(responses: &[NodeResponse<'_>]) -> Option<Self> {
+    pub fn from_responses(responses: &[NodeResponse<'_>]) -> Option<Self> {
         let answering = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
         let leaders =
             answering.filter(|node| node.role == NodeRole::Signer && !node.recovering && node.learning.is_none());
@@ -152,14 +154,14 @@ impl VoterAvailability {
         Self { quorum: node.quorum, missing: unable.map(|p| p.node.clone()).collect() }
     }
 
-    fn present(&self) -> u32 {
+    fn available_count(&self) -> u32 {
         self.quorum.voters.saturating_sub(u32::try_from(self.missing.len()).unwrap_or(u32::MAX))
     }
 
     /// Whether enough nodes can vote to sign a request that a velocity limit applies to. Always true if the bundle has
     /// no limits.
     pub fn has_quorum(&self) -> bool {
-        !self.quorum.limits || self.present() >= self.quorum.votes
+        !self.quorum.limits || self.available_count() >= self.quorum.votes
     }
 
     /// Describes how many votes are needed and how many are available.
@@ -171,7 +173,7 @@ impl VoterAvailability {
                 let names: Vec<_> = self.missing.iter().map(NodeName::as_str).collect();
                 format!(
                     "limits: {votes} of {voters} voters needed, {} can vote: limited requests wait for {}",
-                    self.present(),
+                    self.available_count(),
                     names.join(", ")
                 )
             }
@@ -212,12 +214,12 @@ mod tests {
     }
 
     /// A node whose peers have these clock offsets.
-    fn among(name: &str, others: &[(&str, i64)]) -> NodeInfo {
+    fn node_with_peer_offsets(name: &str, others: &[(&str, i64)]) -> NodeInfo {
         NodeInfo { peers: others.iter().map(|(name, off)| peer(name, *off, true)).collect(), ..node(name) }
     }
 
     /// A node in a cluster of five, with `down` peers unreachable.
-    fn without(down: usize) -> NodeInfo {
+    fn node_with_peers_down(down: usize) -> NodeInfo {
         let names = ["node-2", "node-3", "node-4", "node-5"];
         let peers = names.iter().enumerate().map(|(i, name)| peer(name, 0, i < names.len() - down));
         NodeInfo { peers: peers.collect(), quorum: WITNESSED, ..node("node-1") }
@@ -238,10 +240,10 @@ mod tests {
 
     #[test]
     fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
-        assert!(problems_of(without(1)).is_empty());
+        assert!(problems_of(node_with_peers_down(1)).is_empty());
         let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5";
-        assert_eq!(problems_of(without(2)), [waits]);
-        let mut no_limits = without(2);
+        assert_eq!(problems_of(node_with_peers_down(2)), [waits]);
+        let mut no_limits = node_with_peers_down(2);
         no_limits.quorum.limits = false;
         assert!(problems_of(no_limits).is_empty());
         // Peers that are reachable but cannot vote: with a different bundle, fenced, or with a wrong clock.
@@ -251,14 +253,14 @@ mod tests {
             |p| p.clock_offset_ms = Some(DAY_MS),
         ];
         for disqualify in disqualify {
-            let mut one = without(1);
+            let mut one = node_with_peers_down(1);
             disqualify(&mut one.peers[0]);
             assert!(
                 problems_of(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5"))
             );
         }
         // It is sufficient for one leader to reach a quorum.
-        assert!(problems(&[("a", Ok(without(2))), ("b", Ok(without(0)))]).is_empty());
+        assert!(problems(&[("a", Ok(node_with_peers_down(2))), ("b", Ok(node_with_peers_down(0)))]).is_empty());
     }
 
     #[test]
@@ -267,14 +269,14 @@ mod tests {
             skewed_clocks(responses).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect()
         };
         let expected: Vec<(String, i64)> = vec![("node-3".into(), DAY_MS)];
-        let right = || among("node-1", &[("node-2", 40), ("node-3", DAY_MS)]);
-        let wrong = || among("node-3", &[("node-1", -DAY_MS), ("node-2", 40 - DAY_MS)]);
+        let right = || node_with_peer_offsets("node-1", &[("node-2", 40), ("node-3", DAY_MS)]);
+        let wrong = || node_with_peer_offsets("node-3", &[("node-1", -DAY_MS), ("node-2", 40 - DAY_MS)]);
         let found: Vec<_> = off(&[("a", Ok(right()))]);
         assert_eq!(found, expected);
         let found: Vec<_> = off(&[("c", Ok(wrong()))]);
         assert_eq!(found, [("node-3".to_owned(), DAY_MS - 40)]);
         assert_eq!(problems_of(right()), ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]);
-        assert!(problems_of(among("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
+        assert!(problems_of(node_with_peer_offsets("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
     }
 
     #[test]
@@ -283,11 +285,11 @@ mod tests {
             let time = UnixMillis(1_000);
             NodeInfo { time, bundle_not_after: until.map(UnixMillis), ..node("node-1") }
         };
-        assert_eq!(Validity::of(&at(None)), Validity::Unlimited);
+        assert_eq!(BundleValidity::from_node(&at(None)), BundleValidity::Unlimited);
         let long = at(Some(1_001 + EXPIRY_NEAR_MS));
-        assert_eq!(Validity::of(&long).describe(), "valid until 1970-01-08T00:00:01.001Z");
+        assert_eq!(BundleValidity::from_node(&long).describe(), "valid until 1970-01-08T00:00:01.001Z");
         let ending = at(Some(1_000 + 2 * DAY_MS as u64));
-        assert!(Validity::of(&ending).describe().ends_with("RENEW IT, only 2 days are left"));
+        assert!(BundleValidity::from_node(&ending).describe().ends_with("RENEW IT, only 2 days are left"));
         assert!(problems_of(long).is_empty() && problems_of(ending).is_empty());
         let over = at(Some(1_000));
         assert_eq!(problems_of(over).len(), 1);
@@ -300,8 +302,8 @@ mod tests {
         other.bundle_digest = Digest::of(b"another");
         let mut broken = node("node-2");
         broken.hsm.error = Some("the token is gone".into());
-        let mut halved = node("node-2");
-        halved.hsm.standby = Some(Box::new(broken.hsm.clone()));
+        let mut broken_standby = node("node-2");
+        broken_standby.hsm.standby = Some(Box::new(broken.hsm.clone()));
         let down = ClientError::Deadline { endpoint: "b".into() };
         let reloaded = |fault: Option<&str>| {
             let mut node = node("node-2");
@@ -313,7 +315,7 @@ mod tests {
             (Ok(node("node-2")), ""),
             (Ok(other), "different policy bundles"),
             (Ok(broken), "an HSM of node-2 does not work"),
-            (Ok(halved), "an HSM of node-2 does not work"),
+            (Ok(broken_standby), "an HSM of node-2 does not work"),
             (Ok(restored), "node-2 was restored"),
             (Ok(reloaded(Some("node.pem is not valid now"))), "the last reload of node-2 was refused"),
             (Ok(reloaded(None)), ""),

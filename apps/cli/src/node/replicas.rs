@@ -34,12 +34,14 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
 
 pub fn problems(node: &NodeInfo) -> Vec<String> {
     let (Some(replicas), name) = (&node.replicas, &node.node) else { return Vec::new() };
-    let weak = replicas
+    let database_problem = replicas
         .refused_setting
         .as_ref()
         .map(|setting| format!("{name} would refuse to start on its database: {setting}"));
-    let is_alone = !replicas.followers.is_empty() && !replicas.followers.iter().any(FollowerInfo::can_take_over);
-    weak.into_iter()
-        .chain(is_alone.then(|| format!("no follower of {name} could take over: start or update one")))
+    let has_no_usable_follower =
+        !replicas.followers.is_empty() && !replicas.followers.iter().any(FollowerInfo::can_take_over);
+    database_problem
+        .into_iter()
+        .chain(has_no_usable_follower.then(|| format!("no follower of {name} could take over: start or update one")))
         .collect()
 }

@@ -100,17 +100,17 @@ impl SignerHealth {
     fn from_views(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
         let (_, first) = views.first()?;
         let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
-        let able = bits(&holders, |holder| !holder.has_lost() && holder.unavailable.is_none());
-        let together = |a: &Holder, b: &Holder| accepts(views, a, b) && accepts(views, b, a);
+        let available_mask = bitmask_where(&holders, |holder| !holder.has_lost() && holder.unavailable.is_none());
+        let accept_each_other = |a: &Holder, b: &Holder| accepts(views, a, b) && accepts(views, b, a);
         // For each holder, the holders that it can sign with, including itself.
         let partners: Vec<u32> =
-            holders.iter().map(|a| bits(&holders, |b| a.node == b.node || together(a, b))).collect();
-        let works = |set: &u32| {
+            holders.iter().map(|a| bitmask_where(&holders, |b| a.node == b.node || accept_each_other(a, b))).collect();
+        let can_sign = |set: &u32| {
             set.count_ones() == first.t
-                && set & !able == 0
+                && set & !available_mask == 0
                 && partners.iter().enumerate().all(|(i, with)| set >> i & 1 == 0 || set & !with == 0)
         };
-        let sets = (0..1_u32 << holders.len()).filter(works).collect();
+        let sets = (0..1_u32 << holders.len()).filter(can_sign).collect();
         Some(Self { keys, frozen, t: first.t, holders, sets })
     }
 
@@ -120,15 +120,15 @@ impl SignerHealth {
     }
 
     /// Returns whether one more failure can stop signing, even though the key was created with spare shares.
-    fn is_fragile(&self) -> bool {
-        let needed = self.sets.iter().fold(u32::MAX, |all, set| all & set);
+    fn has_single_point_of_failure(&self) -> bool {
+        let in_every_set = self.sets.iter().fold(u32::MAX, |all, set| all & set);
         let spare = self.holders.len() > usize::try_from(self.t).unwrap_or(usize::MAX);
-        spare && needed != 0 && !self.sets.is_empty()
+        spare && in_every_set != 0 && !self.sets.is_empty()
     }
 
     /// Returns whether the keys are healthy and need no operator action.
     pub fn is_healthy(&self) -> bool {
-        !self.sets.is_empty() && !self.is_fragile() && !self.holders.iter().any(Holder::has_lost)
+        !self.sets.is_empty() && !self.has_single_point_of_failure() && !self.holders.iter().any(Holder::has_lost)
     }
 
     fn remaining_shares(&self) -> usize {
@@ -138,21 +138,21 @@ impl SignerHealth {
     /// Describes which nodes can sign, the effect of one more loss, and the causes.
     pub fn describe(&self) -> String {
         let (t, left) = (self.t, self.remaining_shares());
-        let enough = usize::try_from(t).unwrap_or(usize::MAX);
+        let threshold = usize::try_from(t).unwrap_or(usize::MAX);
         let frozen = if self.frozen { "FROZEN until a majority unfreezes it; after that: " } else { "" };
         let restored = self.holders.iter().filter(|holder| holder.share == Some(ShareState::Hollow)).count();
         let mut text = match self.sets.as_slice() {
-            [] if left < enough && left + restored >= enough => {
+            [] if left < threshold && left + restored >= threshold => {
                 "RESTORED: it signs after a refresh or repair".to_owned()
             }
-            [] if left < enough => {
+            [] if left < threshold => {
                 format!("LOST: {left} of the {t} required shares remain; a lost share must be restored")
             }
             [] => "CANNOT SIGN NOW".to_owned(),
             sets => self.describe_sets(sets),
         };
-        if !self.sets.is_empty() && self.is_fragile() {
-            text += if left == enough {
+        if !self.sets.is_empty() && self.has_single_point_of_failure() {
+            text += if left == threshold {
                 ": losing one more share loses the key"
             } else {
                 ": one more unreachable node can stop signing"
@@ -164,13 +164,13 @@ impl SignerHealth {
 
     fn describe_sets(&self, sets: &[u32]) -> String {
         let among = sets.iter().fold(0, |all, set| all | set);
-        let any = choose(among.count_ones(), self.t) == sets.len();
+        let any_subset_works = choose(among.count_ones(), self.t) == sets.len();
         match sets {
             [only] if self.holders.len() > only.count_ones() as usize => {
                 format!("signs only with {}", self.names(*only, " and "))
             }
             [all] => format!("signs with {}", self.names(*all, " and ")),
-            _ if any => format!("signs with any {} of {}", self.t, self.names(among, ", ")),
+            _ if any_subset_works => format!("signs with any {} of {}", self.t, self.names(among, ", ")),
             _ => {
                 let listed: Vec<_> = sets.iter().take(NAMES_MAX).map(|set| self.names(*set, " and ")).collect();
                 let more = if sets.len() > NAMES_MAX { ", and others" } else { "" };
@@ -210,8 +210,8 @@ impl SignerHealth {
     }
 }
 
-fn bits(holders: &[Holder], is: impl Fn(&Holder) -> bool) -> u32 {
-    holders.iter().enumerate().filter(|(_, holder)| is(holder)).fold(0, |all, (i, _)| all | 1 << i)
+fn bitmask_where(holders: &[Holder], predicate: impl Fn(&Holder) -> bool) -> u32 {
+    holders.iter().enumerate().filter(|(_, holder)| predicate(holder)).fold(0, |all, (i, _)| all | 1 << i)
 }
 
 /// Returns the binomial coefficient. `n` is at most 16.
@@ -225,29 +225,35 @@ fn find_signer<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigne
 
 /// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
 fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
-    let own = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| find_signer(view, node));
+    let self_report = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| find_signer(view, node));
     let others: Vec<_> =
         views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| find_signer(view, node)).collect();
     let reported = others.iter().filter_map(|signer| signer.share);
-    let is = |signer: &KeySigner, word: &str| signer.barred.as_deref() == Some(word);
-    let is_unreachable = own.is_none() && !others.is_empty() && others.iter().all(|signer| is(signer, "away"));
-    let fenced = own.is_some_and(|own| own.barred.is_some()) || others.iter().any(|signer| is(signer, "fenced"));
+    let is_barred_as = |signer: &KeySigner, word: &str| signer.barred.as_deref() == Some(word);
+    let is_unreachable =
+        self_report.is_none() && !others.is_empty() && others.iter().all(|signer| is_barred_as(signer, "away"));
+    let fenced = self_report.is_some_and(|self_report| self_report.barred.is_some())
+        || others.iter().any(|signer| is_barred_as(signer, "fenced"));
     let unavailable = match () {
         () if fenced => Some("was restored from an older copy, and is fenced"),
         () if is_unreachable => Some("is away"),
         () => None,
     };
     // If peers disagree about the share, use the worst state.
-    Holder { node: node.clone(), share: own.and_then(|own| own.share).or_else(|| reported.max()), unavailable }
+    Holder {
+        node: node.clone(),
+        share: self_report.and_then(|self_report| self_report.share).or_else(|| reported.max()),
+        unavailable,
+    }
 }
 
 /// Returns whether `a` would sign with `b`, according to its status. A node that responded to us is up, even if `a`
 /// reports it as unreachable.
 fn accepts(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
-    let responses = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
-    let view = responses(a).and_then(|(_, view)| find_signer(view, &b.node));
+    let report_of = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
+    let view = report_of(a).and_then(|(_, view)| find_signer(view, &b.node));
     let barred = view.and_then(|signer| signer.barred.as_deref());
-    barred.is_none_or(|why| why == "away" && responses(b).is_some())
+    barred.is_none_or(|why| why == "away" && report_of(b).is_some())
 }
 
 #[cfg(test)]

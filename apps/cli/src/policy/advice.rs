@@ -31,7 +31,7 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
         ));
     }
     found.extend(bundle.cluster_wide_permits().into_iter().map(|(rule, action)| cross_tenant_warning(rule, action)));
-    found.extend(bundle.unsatisfiable_quorums().iter().map(unmet));
+    found.extend(bundle.unsatisfiable_quorums().iter().map(unsatisfiable_approval_warning));
     let empty = bundle.summary().lists.into_iter().filter(|(_, addresses)| *addresses == 0);
     found.extend(empty.map(|(name, _)| format!("list `{name}` is empty: no address is in it")));
     let example_key_count =
@@ -57,7 +57,7 @@ fn cross_tenant_warning(rule: &str, action: &str) -> String {
 }
 
 /// Explains which approvals cannot be obtained, for which client, and why.
-pub fn unmet(u: &UnsatisfiableQuorum) -> String {
+pub fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> String {
     let (required, group) = (u.required.needed, &u.required.group);
     let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
     format!(
@@ -73,9 +73,13 @@ pub fn unmet(u: &UnsatisfiableQuorum) -> String {
 
 /// The public keys of the approvers and admins in the example bundle.
 fn example_keys() -> impl Iterator<Item = &'static str> {
-    let of = |file: &'static str| EXAMPLE.into_iter().filter(move |(path, _)| *path == file).map(|(_, text)| text);
-    let admins = of("roster.toml").filter_map(|text| Some(text.split_once("[[admin]]")?.1));
-    of("groups.toml").chain(admins).flat_map(|text| text.split('"')).filter(|word| word.starts_with("ed25519:"))
+    let example_file =
+        |file: &'static str| EXAMPLE.into_iter().filter(move |(path, _)| *path == file).map(|(_, text)| text);
+    let admins = example_file("roster.toml").filter_map(|text| Some(text.split_once("[[admin]]")?.1));
+    example_file("groups.toml")
+        .chain(admins)
+        .flat_map(|text| text.split('"'))
+        .filter(|word| word.starts_with("ed25519:"))
 }
 
 /// Returns the rules of a valid policy in order, without comments or whitespace. Strings are emptied unless they name
@@ -87,7 +91,7 @@ fn rules(policy: &str) -> Vec<String> {
         match c {
             '/' if rest.peek() == Some(&'/') => drop(rest.by_ref().find(|c| matches!(c, '\n' | '\r'))),
             '"' => {
-                let text = string(&mut rest);
+                let text = read_string_literal(&mut rest);
                 rule.push_str(if rule.ends_with("::") { &text } else { "\"\"" });
             }
             ';' => done.push(std::mem::take(&mut rule)),
@@ -99,7 +103,7 @@ fn rules(policy: &str) -> Vec<String> {
 }
 
 /// The rest of a string up to its closing quote, in quotes.
-fn string(rest: &mut impl Iterator<Item = char>) -> String {
+fn read_string_literal(rest: &mut impl Iterator<Item = char>) -> String {
     let mut text = String::from('"');
     while let Some(c) = rest.next() {
         text.push(c);

@@ -10,7 +10,7 @@ use tally_cli_support::bundle::read;
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::profile::ProfileArg;
 use tally_domain::ClientId;
-use tally_policy::{Bundle, Change, Direction, changes, is_restrictive, node_change, span_words};
+use tally_policy::{Bundle, Change, Direction, changes, format_duration, is_restrictive, node_change};
 
 /// The argument that selects a node's active bundle instead of a file.
 pub const ACTIVE: &str = "ACTIVE";
@@ -35,7 +35,7 @@ pub fn run(old: &Path, new: &Path) -> anyhow::Result<CommandOutput> {
 pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let changes = changes(old, new);
     let immediate = is_restrictive(&changes);
-    let delay = span_words(old.header().time_lock_ms);
+    let delay = format_duration(old.header().time_lock_ms);
     let headline = match (changes.is_empty(), immediate) {
         (true, _) => "no change affects policy decisions: the bundle can take effect immediately".to_owned(),
         (false, true) => "all changes are restrictive: the bundle can take effect immediately".to_owned(),
@@ -56,7 +56,7 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let mut lines = vec![headline];
     lines.extend(changes.iter().flat_map(change_lines));
     lines.extend(plan);
-    let split = SplitAdvice::of(&changes);
+    let split = SplitAdvice::from_changes(&changes);
     lines.extend(split.lines(&delay));
     let listed: Vec<_> = changes.iter().map(json_of).collect();
     let json = json!({
@@ -90,50 +90,60 @@ fn printable(line: &str) -> String {
 }
 
 fn json_of(change: &Change) -> Value {
-    let takes: Vec<_> =
+    let revoked_rights: Vec<_> =
         change.revokes.iter().map(|t| json!({ "client": t.client.as_str(), "action": t.action })).collect();
     json!({
         "direction": direction_name(change.direction), "file": change.file, "item": change.item, "words": change.description,
-        "before": change.before, "after": change.after, "takes": takes,
+        "before": change.before, "after": change.after, "takes": revoked_rights,
     })
 }
 
 /// Advice on splitting a time-locked draft, so that its restrictive changes can take effect immediately.
 struct SplitAdvice<'a> {
     /// The restrictive changes to propose in a separate bundle. Empty if all changes are restrictive, or none is.
-    first: Vec<&'a Change>,
+    to_propose_first: Vec<&'a Change>,
     /// The clients that keep the right to freeze or veto until the time lock elapses.
     can_freeze_or_veto: BTreeSet<&'a ClientId>,
 }
 
 impl<'a> SplitAdvice<'a> {
-    fn of(changes: &'a [Change]) -> Self {
+    fn from_changes(changes: &'a [Change]) -> Self {
         let revoking = changes.iter().filter(|change| change.only_revokes_protection());
         let waiting: BTreeSet<_> = revoking.flat_map(|change| &change.revokes).map(|taken| &taken.client).collect();
         // A rule that blocks a client must be removed together with that client. Otherwise the client regains its
         // rights.
-        let alone = |change: &&Change| change.removed_with.as_ref().is_none_or(|client| !waiting.contains(client));
+        let can_propose_separately =
+            |change: &&Change| change.removed_with.as_ref().is_none_or(|client| !waiting.contains(client));
         let restrictive = changes.iter().filter(|change| change.direction == Direction::Restrictive);
-        let first =
-            if restrictive.clone().count() < changes.len() { restrictive.filter(alone).collect() } else { Vec::new() };
-        let is_blocked = |client: &ClientId| {
-            let squeezed = |text: &str| text.split_whitespace().collect::<String>();
-            let rule = block_rule(client);
-            let rule = rule.split_once('\n').map(|(_, rule)| squeezed(rule)).unwrap_or_default();
-            changes.iter().filter_map(|change| change.before.as_deref()).any(|text| squeezed(text).contains(&rule))
+        let first = if restrictive.clone().count() < changes.len() {
+            restrictive.filter(can_propose_separately).collect()
+        } else {
+            Vec::new()
         };
-        Self { first, can_freeze_or_veto: waiting.into_iter().filter(|client| !is_blocked(client)).collect() }
+        let is_blocked = |client: &ClientId| {
+            let without_whitespace = |text: &str| text.split_whitespace().collect::<String>();
+            let rule = block_rule(client);
+            let rule = rule.split_once('\n').map(|(_, rule)| without_whitespace(rule)).unwrap_or_default();
+            changes
+                .iter()
+                .filter_map(|change| change.before.as_deref())
+                .any(|text| without_whitespace(text).contains(&rule))
+        };
+        Self {
+            to_propose_first: first,
+            can_freeze_or_veto: waiting.into_iter().filter(|client| !is_blocked(client)).collect(),
+        }
     }
 
     fn lines(&self, delay: &str) -> Vec<String> {
         let mut lines = Vec::new();
-        if !self.first.is_empty() {
+        if !self.to_propose_first.is_empty() {
             lines.push(
                 "To apply the restrictive changes immediately, propose them in a separate bundle first. That bundle supersedes\nany time-locked bundle, whose changes must then be proposed again with a new time lock."
                     .into(),
             );
             lines.extend(
-                self.first
+                self.to_propose_first
                     .iter()
                     .map(|change| field("immediate", format!("{}: {}", location(change), change.description))),
             );
@@ -149,7 +159,7 @@ impl<'a> SplitAdvice<'a> {
 
     fn json(&self) -> Value {
         let first: Vec<_> =
-            self.first.iter().map(|change| json!({ "file": change.file, "item": change.item })).collect();
+            self.to_propose_first.iter().map(|change| json!({ "file": change.file, "item": change.item })).collect();
         let block_rule: Vec<_> =
             self.can_freeze_or_veto.iter().map(|c| json!({ "client": c.as_str(), "rule": block_rule(c) })).collect();
         json!({ "first": first, "stop": block_rule })

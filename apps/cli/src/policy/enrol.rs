@@ -41,7 +41,7 @@ pub struct Enrol {
     /// The enrolment files (card.toml) of the clients or nodes to add.
     ///
     /// Nodes can be added here only until the first bundle is signed. After that, use `tally policy nodes`.
-    #[arg(required_unless_present_any = ["admins", "admins_needed"])]
+    #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["admins", "admins_needed"])]
     cards: Vec<PathBuf>,
     /// A group to put the newly enrolled clients in. May be repeated.
     #[arg(long = "group", value_name = "GROUP")]
@@ -73,16 +73,16 @@ struct ClientSpans {
 
 impl Enrol {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let cards = self.cards.iter().map(|path| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
+        let enrolments = self.cards.iter().map(|path| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
         let mut files = if self.dir.exists() { bundle::files(&self.dir)? } else { Files::new() };
         let is_new = files.is_empty();
         let is_first = is_new || bundle::load(&self.dir, &files)?.version() == 1;
         if is_new {
-            files = self.first_files(&cards)?;
+            files = self.first_files(&enrolments)?;
         }
         let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
         let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
-        for (enrolment, path) in cards.iter().zip(&self.cards) {
+        for (enrolment, path) in enrolments.iter().zip(&self.cards) {
             let outcome = self
                 .add(&mut text, enrolment, is_first)
                 .map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
@@ -105,8 +105,8 @@ impl Enrol {
         Ok(CommandOutput::success(lines.join("\n"), json))
     }
 
-    fn first_files(&self, cards: &[Enrolment]) -> Result<Files, UsageError> {
-        let node = cards
+    fn first_files(&self, enrolments: &[Enrolment]) -> Result<Files, UsageError> {
+        let node = enrolments
             .iter()
             .find(|enrolment| matches!(enrolment.entry, Entry::Node(_)))
             .filter(|_| !self.admins.is_empty());

@@ -7,7 +7,7 @@ use tally_cli_support::formatting::{remaining_time, units};
 use tally_cli_support::output::field;
 use tally_client::{BucketUsage, EvaluationInfo, LimitChargeInfo};
 use tally_domain::{Reason, UnixMillis};
-use tally_policy::span_words;
+use tally_policy::format_duration;
 
 /// The point in time that limit usage refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,16 +28,16 @@ pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
         verdict => verdict.to_uppercase(),
     };
     // No rule was evaluated, so show the same advice that a real request would get.
-    let known = evaluation.reason.as_deref().filter(|_| evaluation.facts.is_empty()).and_then(Reason::parse);
-    let sentence = known.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
+    let early_error = evaluation.reason.as_deref().filter(|_| evaluation.facts.is_empty()).and_then(Reason::parse);
+    let sentence = early_error.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
     let mut lines = vec![format!("WOULD {verdict}{reason}{rules}{sentence}")];
     lines.push(field("bundle", format!("version {}, {}", evaluation.bundle.version, evaluation.bundle.digest)));
     lines.extend(fact_lines(evaluation));
     lines.extend(reason_lines(evaluation));
-    lines.extend(evaluation.charges.iter().map(|c| field("limit", charge(c, when))));
-    let full = evaluation.charges.iter().any(|c| c.stands.is_some_and(|usage| usage.full));
+    lines.extend(evaluation.charges.iter().map(|c| field("limit", charge_text(c, when))));
+    let is_over_limit = evaluation.charges.iter().any(|c| c.stands.is_some_and(|usage| usage.full));
     lines.extend(evaluation.uncounted.iter().map(|limit| field("limit", format!("{limit}: {SHARED_LIMIT_NOTE}"))));
-    lines.extend((full && evaluation.verdict == "needs-approval").then(|| field("then", WAITS_FOR_BUDGET)));
+    lines.extend((is_over_limit && evaluation.verdict == "needs-approval").then(|| field("then", WAITS_FOR_BUDGET)));
     lines
 }
 
@@ -68,12 +68,12 @@ pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
 }
 
 /// Describes a charge to a limit bucket, and the bucket's usage.
-pub fn charge(c: &LimitChargeInfo, when: UsageTime) -> String {
+pub fn charge_text(c: &LimitChargeInfo, when: UsageTime) -> String {
     let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let bucket = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
     let in_units = |n| units(c.decimals, n);
     let charged =
-        format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), span_words(c.window_ms));
+        format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), format_duration(c.window_ms));
     match (&c.stands, when) {
         (None, _) => charged,
         (Some(usage), UsageTime::Now(now)) => {
@@ -161,12 +161,12 @@ mod tests {
             stands: usage,
         };
         let charged = "hot-day for key hot: uses 1.5 of 1000 per 24h";
-        assert_eq!(charge(&charge_of(None), UsageTime::Now(now)), charged);
+        assert_eq!(charge_text(&charge_of(None), UsageTime::Now(now)), charged);
         let left = format!("{charged}; other requests have used 999.5, 0.5 left");
-        assert_eq!(charge(&charge_of(Some(usage)), UsageTime::Now(now)), left);
+        assert_eq!(charge_text(&charge_of(Some(usage)), UsageTime::Now(now)), left);
         let full = BucketUsage { full: true, room_at: Some(now.plus(3_600_000)), ..usage };
         let had = format!("{charged}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
-        assert_eq!(charge(&charge_of(Some(full)), UsageTime::Past(now)), had);
+        assert_eq!(charge_text(&charge_of(Some(full)), UsageTime::Past(now)), had);
         let json = json!(charge_of(Some(full)));
         assert_eq!((&json["takes"], &json["left"], &json["full"]), (&json!("1.5"), &json!("0.5"), &json!(true)));
     }

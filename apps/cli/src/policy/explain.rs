@@ -4,7 +4,7 @@
 //! In a node's explanation, `said` lists the approvals and rejections; one that is `void` does not count. `leaf` is the
 //! index of an audit log entry. `again` is the decision re-evaluated with the bundle and the approvals of that time.
 
-use super::evaluation::{UsageTime, charge, fact_lines, reason_lines};
+use super::evaluation::{UsageTime, charge_text, fact_lines, reason_lines};
 use serde_json::json;
 use tally_cli_support::clock;
 use tally_cli_support::formatting::{remaining_time, utc};
@@ -84,13 +84,13 @@ fn node_lines(node: &str, explained: &ExplanationInfo, now: UnixMillis) -> Vec<S
         None => lines.push(format!("{node}: voted on the request; only the home node knows the outcome")),
     }
     // In the order of the log. The decoded request does not change, so it is shown once.
-    let mut explanations: Vec<(u64, Vec<String>)> = Vec::new();
+    let mut log_entries: Vec<(u64, Vec<String>)> = Vec::new();
     for (nth, decided) in explained.decisions.iter().enumerate() {
-        explanations.push((decided.leaf, decision_lines(decided, nth == 0)));
+        log_entries.push((decided.leaf, decision_lines(decided, nth == 0)));
     }
-    explanations.extend(explained.said.iter().map(|approval| (approval.leaf, vec![approval_line(approval)])));
-    explanations.sort_by_key(|(index, _)| *index);
-    lines.extend(explanations.into_iter().flat_map(|(_, lines)| lines));
+    log_entries.extend(explained.said.iter().map(|approval| (approval.leaf, vec![approval_line(approval)])));
+    log_entries.sort_by_key(|(index, _)| *index);
+    lines.extend(log_entries.into_iter().flat_map(|(_, lines)| lines));
     lines
 }
 
@@ -113,16 +113,19 @@ fn decision_lines(d: &DecisionInfo, with_facts: bool) -> Vec<String> {
         None => {}
     }
     // If the log entry records no limits, take them from the bundle that was active then.
-    let written = !d.limits.is_empty();
-    let charges =
-        if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |evaluation| &evaluation.charges) };
-    lines.extend(charges.iter().map(|c| field("limit", charge(c, UsageTime::Past(d.time)))));
+    let has_logged_limits = !d.limits.is_empty();
+    let charges = if has_logged_limits {
+        &d.limits
+    } else {
+        d.again.as_ref().map_or(&d.limits, |evaluation| &evaluation.charges)
+    };
+    lines.extend(charges.iter().map(|c| field("limit", charge_text(c, UsageTime::Past(d.time)))));
     lines
 }
 
-fn approval_line(h: &LoggedApproval) -> String {
-    let counts = h.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
-    field(&h.verdict, format!("by {} at {}; {counts}", h.person, utc(h.at)))
+fn approval_line(approval: &LoggedApproval) -> String {
+    let counts = approval.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
+    field(&approval.verdict, format!("by {} at {}; {counts}", approval.person, utc(approval.at)))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ impl Fetch {
         let mut seen = BTreeSet::new();
         let endpoints = client.endpoints().enumerate().filter(|(_, endpoint)| seen.insert(*endpoint));
         let clients = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-        let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, active(one).await))).await;
+        let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, fetch_active_bundle(one).await))).await;
         let describe = |response: &anyhow::Result<read::LoadedBundle>| match response {
             Ok(read) => format!("version {}, {}", read.bundle.version(), read.bundle.digest()),
             Err(error) => error_chain(error),
@@ -44,12 +44,12 @@ impl Fetch {
             .map(|(endpoint, response)| json!({ "endpoint": endpoint, "answer": describe(response) }))
             .collect();
         // Admins will edit and sign these files, so require a majority of endpoints instead of trusting one node.
-        let good = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
-        let agreed = good().find(|one| {
-            2 * good().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > responses.len()
+        let fetched = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
+        let agreed = fetched().find(|one| {
+            2 * fetched().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > responses.len()
         });
         let Some(read::LoadedBundle { bundle, files, signed: Some(signed) }) = agreed else {
-            if good().next().is_none() {
+            if fetched().next().is_none() {
                 responses.into_iter().try_for_each(|(_, response)| response.map(drop))?;
             }
             let text = format!(
@@ -69,7 +69,7 @@ impl Fetch {
     }
 }
 
-async fn active(node: Client) -> anyhow::Result<read::LoadedBundle> {
+async fn fetch_active_bundle(node: Client) -> anyhow::Result<read::LoadedBundle> {
     let bytes = node.once().signed_policy().await?;
     let bytes = bytes
         .ok_or_else(|| UsageError("the node's policy is an unsigned directory; copy that directory instead".into()))?;

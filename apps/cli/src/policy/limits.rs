@@ -16,7 +16,7 @@ pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let responses: Vec<LimitsInfo> = responses.into_iter().filter_map(Result::ok).collect();
     let (limits, responded, now) = (together(&responses), responses.len(), now());
     let is_quorum = u32::try_from(responded).is_ok_and(|responded| responded >= quorum.votes);
-    let mut lines: Vec<String> = limits.iter().map(|limit| record(limit, now)).collect();
+    let mut lines: Vec<String> = limits.iter().map(|limit| limit_text(limit, now)).collect();
     if limits.is_empty() {
         lines.push(empty_message(quorum.limits).into());
     } else {
@@ -44,14 +44,14 @@ fn empty_message(bundle_has_limits: bool) -> &'static str {
     }
 }
 
-fn record(limit: &LimitInfo, now: UnixMillis) -> String {
+fn limit_text(limit: &LimitInfo, now: UnixMillis) -> String {
     let scope: Vec<_> = limit.scope.iter().map(|(name, value)| format!("{name} {value}")).collect();
-    let about = if scope.is_empty() { "everything".to_owned() } else { scope.join(", ") };
+    let scope_text = if scope.is_empty() { "everything".to_owned() } else { scope.join(", ") };
     let mut lines = vec![format!(
-        "{}: {} per {} for {about}",
+        "{}: {} per {} for {scope_text}",
         limit.id,
         units(limit, limit.max),
-        tally_policy::span_words(limit.window_ms)
+        tally_policy::format_duration(limit.window_ms)
     )];
     if limit.lines.is_empty() {
         lines.push(field("", "no budget is used"));
@@ -92,7 +92,7 @@ mod tests {
             scope: Vec::new(),
             lines: Vec::new(),
         };
-        let text = record(&limit, UnixMillis(0));
+        let text = limit_text(&limit, UnixMillis(0));
         assert!(text.contains("per 24h for everything") && text.lines().count() == 2, "{text}");
     }
 }

@@ -39,7 +39,7 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
     let competing = competing(before, p);
     let mut lines = vec![headline(p)];
     lines.extend(competing.iter().filter_map(|competitor| competition_line(p, competitor.name.version)));
-    lines.extend(proposed.not_active.iter().map(|blocker| field("not active", missing(blocker))));
+    lines.extend(proposed.not_active.iter().map(|blocker| field("not active", blocker_text(blocker))));
     let waits_for = || proposed.not_active.iter().flat_map(|blocker| &blocker.waits_for);
     lines.extend(waits_for().map(|node| field("waits for", node)));
     let until = until.filter(|_| proposed.not_active.is_some());
@@ -74,9 +74,9 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
 }
 
 /// Returns the pending bundles that have the same predecessor as `p`. At most one successor ever becomes active.
-fn competing<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
-    let is_open = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY);
-    known.iter().filter(|other| is_open(other) && other.name != p.name && other.previous == p.previous).collect()
+fn competing<'a>(proposals: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
+    let is_pending = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY);
+    proposals.iter().filter(|other| is_pending(other) && other.name != p.name && other.previous == p.previous).collect()
 }
 
 fn competition_line(p: &ProposalInfo, competitor: u64) -> Option<String> {
@@ -97,7 +97,7 @@ fn competition_line(p: &ProposalInfo, competitor: u64) -> Option<String> {
 }
 
 /// Explains why a bundle that is no longer time-locked is not active.
-fn missing(blocker: &NotActive) -> String {
+fn blocker_text(blocker: &NotActive) -> String {
     match blocker.votes_needed {
         0 => blocker.reason.clone(),
         needed => {

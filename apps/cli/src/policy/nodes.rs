@@ -30,7 +30,7 @@ pub struct Nodes {
     ///
     /// A file with the same name and identity key updates the node's address and role. If its TLS key is new, the
     /// roster lists that key as the node's second TLS key, next to the current one.
-    #[arg(required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
+    #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
     cards: Vec<PathBuf>,
     /// Remove this node permanently. May be repeated.
     #[arg(long, value_name = "NODE")]
@@ -59,24 +59,26 @@ impl Nodes {
         let files = bundle::files(&self.dir)?;
         let old = bundle::load(&self.dir, &files)?;
         let voting = if let [faulty, restored] = self.voting[..] { Some(Tolerance { faulty, restored }) } else { None };
-        let unwritten = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
+        let nothing_written_error = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
         let version = old.version().saturating_add(1);
         let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
-            .map_err(|e| unwritten(&e))?;
-        let new = bundle::load(&self.dir, &files).map_err(|e| unwritten(&e))?;
+            .map_err(|e| nothing_written_error(&e))?;
+        let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
         let (mut lines, diff) = match node_change(&old, &new) {
             Err(BundleVerifyError::Nodes(BadRosterChange::TooFewStay { .. })) if self.rebuild => {
-                check_all_can_vote(new.roster()).map_err(|why| unwritten(&why))?;
+                check_all_can_vote(new.roster()).map_err(|why| nothing_written_error(&why))?;
                 let text = "the first bundle of a rebuilt cluster: every node begins with an empty store and pins it.\n\
                     Used request ids and spent limits are forgotten";
                 (vec![text.to_owned()], Value::Null)
             }
-            Err(why) => return Err(unwritten(&why).into()),
+            Err(why) => return Err(nothing_written_error(&why).into()),
             Ok(change) if change.is_empty() => {
-                return Err(unwritten(&"the roster already contains these changes").into());
+                return Err(nothing_written_error(&"the roster already contains these changes").into());
             }
             Ok(_) if self.rebuild => {
-                return Err(unwritten(&"enough nodes stay to replace the others; leave out --rebuild").into());
+                return Err(
+                    nothing_written_error(&"enough nodes stay to replace the others; leave out --rebuild").into()
+                );
             }
             Ok(_) => diff::describe(&old, &new),
         };
@@ -148,7 +150,10 @@ fn node_from_enrolment(roster: &Roster, path: &Path) -> anyhow::Result<RosterNod
         return invalid("this is a client's enrolment file; use `tally policy enrol`".into());
     };
     if cluster != roster.cluster {
-        return invalid(format!("the enrolment file is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
+        return invalid(format!(
+            "the enrolment file is for cluster `{cluster}`, but the roster is for `{}`",
+            roster.cluster
+        ));
     }
     let Some(old) = roster.node(&new.name).filter(|old| old.identity == new.identity) else { return Ok(new) };
     let mut node = RosterNode { role: new.role, address: new.address, ..old.clone() };

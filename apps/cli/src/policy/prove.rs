@@ -144,7 +144,7 @@ fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Command
         lines.push(field(finding.kind, &finding.rule));
         lines.extend(finding.example.iter().flat_map(|example| example.lines.iter().map(|line| field("", line))));
     }
-    let unmet: Vec<_> = draft.unsatisfiable_quorums().iter().map(advice::unmet).collect();
+    let unmet: Vec<_> = draft.unsatisfiable_quorums().iter().map(advice::unsatisfiable_approval_warning).collect();
     lines.extend(unmet.iter().map(|warning| field("warning", warning)));
     let count = |kind| findings.iter().filter(|f| f.kind == kind).count();
     lines.push(match count("can fail") {

@@ -7,7 +7,7 @@ use std::path::Path;
 use tally_cli_support::bundle::read;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::{CommandOutput, field};
-use tally_policy::{Admins, Header, SignedBundle, span_words};
+use tally_policy::{Admins, Header, SignedBundle, format_duration};
 
 pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<CommandOutput> {
     let read = read::load(path)?;
@@ -67,7 +67,7 @@ pub fn header_lines(header: &Header) -> Vec<String> {
         }
         None => lines.push(field("validity", "none: not packed")),
     }
-    lines.push(field("time lock", format!("{} for permissive changes", span_words(header.time_lock_ms))));
+    lines.push(field("time lock", format!("{} for permissive changes", format_duration(header.time_lock_ms))));
     lines
 }
 

@@ -59,13 +59,14 @@ impl Sign {
         if let Some(previous) = &previous {
             tally_policy::node_change(previous, &bundle).context("no node would accept this bundle")?;
         }
-        let is_raised = previous.as_ref().is_some_and(|previous| previous.edition() < bundle.edition());
-        let warning = if is_raised && bundle.console().is_some() { check_nodes(profile, &bundle).await? } else { None };
+        let raises_edition = previous.as_ref().is_some_and(|previous| previous.edition() < bundle.edition());
+        let warning =
+            if raises_edition && bundle.console().is_some() { check_nodes(profile, &bundle).await? } else { None };
         let admins = previous.as_ref().unwrap_or(&bundle).admins();
         if !self.dry_run {
             for path in &self.keys {
                 let key = tally_client::signing_key(path).map_err(|e| UsageError(e.to_string()))?;
-                add(&mut signed, &key, admins, path)?;
+                add_signature(&mut signed, &key, admins, path)?;
             }
             if let Some(out) = &self.out {
                 write(out, &signed.to_bytes())?;
@@ -114,16 +115,18 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
             .filter(|peer| peer.node == *name)
             .find_map(|peer| peer.edition);
         // Version 0.1 supports only edition 1. Such a node is recognized by not reporting its peers' editions.
-        let own = || statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
-        reported.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
+        let reachable_peer =
+            || statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
+        reported
+            .or_else(|| reachable_peer().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
     };
-    let named = |is: &dyn Fn(Option<u32>) -> bool| {
-        let nodes = bundle.roster().nodes.iter().filter(|node| is(supported(&node.name)));
+    let node_names_where = |predicate: &dyn Fn(Option<u32>) -> bool| {
+        let nodes = bundle.roster().nodes.iter().filter(|node| predicate(supported(&node.name)));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
     };
     let (old, unknown) = (
-        named(&|supported| supported.is_some_and(|supported| supported < needed)),
-        named(&|supported| supported.is_none()),
+        node_names_where(&|supported| supported.is_some_and(|supported| supported < needed)),
+        node_names_where(&|supported| supported.is_none()),
     );
     anyhow::ensure!(
         old.is_empty(),
@@ -138,7 +141,7 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
 }
 
 /// Adds a signature. The key must belong to an admin, and the existing signatures must be valid.
-fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path) -> anyhow::Result<()> {
+fn add_signature(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path) -> anyhow::Result<()> {
     signed.signers(admins)?;
     signed.sign(key);
     if signed.signers(admins).is_err() {

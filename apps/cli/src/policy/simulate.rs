@@ -1,6 +1,6 @@
 //! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
-use super::evaluation::{self, UsageTime, charge};
+use super::evaluation::{self, UsageTime, charge_text};
 use crate::risk_provider::RiskProviderArgs;
 use crate::sign::Content;
 use crate::sign::wallet::WalletOptions;
@@ -45,7 +45,7 @@ impl Simulate {
     /// Runs the command. Like signing, it exits with code 3 for a denial, and with code 4 if approval is needed.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
-        let draft = self.draft.as_deref().map(envelope).transpose()?;
+        let draft = self.draft.as_deref().map(encode_draft).transpose()?;
         // An invalid draft is left for the node to report.
         let hints = match draft.as_deref().and_then(|draft| read::from_bytes(draft, "").ok()) {
             Some(draft) => self.hints.with_draft(&draft.bundle, &self.key),
@@ -75,7 +75,7 @@ pub async fn simulate_intent(
 }
 
 /// Encodes a draft for the nodes. A directory is encoded as a signed bundle that has no signatures.
-fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
+fn encode_draft(path: &Path) -> anyhow::Result<Vec<u8>> {
     if !path.is_dir() {
         return Ok(read::signed(path)?.to_bytes());
     }
@@ -93,7 +93,7 @@ pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::
     let client = profile.client()?;
     let mut changes = Vec::new();
     let progress = Progress::start("replaying", None);
-    let counts = client.replay(envelope(draft)?, since, |change| changes.push(change)).await;
+    let counts = client.replay(encode_draft(draft)?, since, |change| changes.push(change)).await;
     drop(progress);
     let counts = counts?;
     let mut lines: Vec<_> = changes.iter().flat_map(change_lines).collect();
@@ -121,7 +121,7 @@ fn change_lines(c: &ReplayedChange) -> Vec<String> {
     let (was, now) = (rule(&c.was_rule), rule(&c.now_rule));
     let summary = c.summary.lines().map(str::trim).collect::<Vec<_>>().join("; ");
     let mut lines = vec![format!("{} {} {}{was} -> {}{now}: {summary}", utc(c.time), c.request, c.was, c.now)];
-    lines.extend(c.limits.iter().map(|limit| field("limit", charge(limit, UsageTime::Past(c.time)))));
+    lines.extend(c.limits.iter().map(|limit| field("limit", charge_text(limit, UsageTime::Past(c.time)))));
     lines.extend(c.missing.iter().map(|option| field("would need", option)));
     lines
 }

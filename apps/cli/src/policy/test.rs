@@ -30,17 +30,19 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let reports: Vec<_> = cases.iter().map(|case| case.run(&bundle)).collect();
     let failed = reports.iter().filter(|report| report.mismatch.is_some()).count();
     // Varying thresholds needs passing cases. A failing case would flag every change, and an empty suite none.
-    let missed = if failed == 0 && !cases.is_empty() {
+    let untested = if failed == 0 && !cases.is_empty() {
         untested_thresholds(&files, &cases).map_err(with_dir)?
     } else {
         Vec::new()
     };
     let mut lines: Vec<_> = reports.iter().map(line).collect();
-    lines.extend(missed.iter().map(|t| field("not covered", describe(t))));
-    lines.push(match (failed, reports.len(), missed.len()) {
+    lines.extend(untested.iter().map(|t| field("not covered", describe(t))));
+    lines.push(match (failed, reports.len(), untested.len()) {
         (0, 0, _) => NO_CASES.into(),
         (0, all, 0) => format!("{all} cases passed; they detect a one-step change to any threshold"),
-        (0, all, missed) => format!("{all} cases passed; they do not detect {missed} one-step changes to thresholds"),
+        (0, all, untested) => {
+            format!("{all} cases passed; they do not detect {untested} one-step changes to thresholds")
+        }
         (failed, all, _) => format!("{failed} of {all} cases failed"),
     });
     let json = json!({
@@ -48,7 +50,7 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
             "file": r.file, "name": r.name, "passed": r.mismatch.is_none(), "found": r.actual, "expected": r.mismatch,
         })).collect::<Vec<_>>(),
         "failed": failed,
-        "unnoticed": missed.iter().map(|t| json!({
+        "unnoticed": untested.iter().map(|t| json!({
             "file": t.file, "line": t.location.line, "column": t.location.column, "is": t.current, "could_be": t.mutated,
         })).collect::<Vec<_>>(),
     });
@@ -68,6 +70,6 @@ fn line(report: &CaseReport) -> String {
 }
 
 fn describe(threshold: &Threshold) -> String {
-    let Threshold { file, location: place, current: is, mutated: could_be } = threshold;
-    format!("{file}:{}:{}: {is} could be {could_be}", place.line, place.column)
+    let Threshold { file, location: place, current: current_value, mutated: mutated_value } = threshold;
+    format!("{file}:{}:{}: {current_value} could be {mutated_value}", place.line, place.column)
 }

@@ -15,13 +15,13 @@ use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BackupsInfo, Client, KeyBacking};
 use tally_domain::NodeName;
 use tally_medium::BackupDir;
-use tally_recovery::{Backup, Kind, share};
+use tally_recovery::{Backup, BackupKind, share};
 
 /// `tally recovery prune`
 #[derive(Debug, clap::Args)]
 pub struct Prune {
     /// The node's backup directory and every copy of it. Bring the copies up to date first.
-    #[arg(required = true)]
+    #[arg(value_name = "BACKUP_DIRS", required = true)]
     media: Vec<PathBuf>,
     /// The node that the backups belong to.
     #[arg(long)]
@@ -45,14 +45,14 @@ impl Prune {
         let (mut to_destroy, mut retained, mut lines) = (Vec::new(), Vec::new(), Vec::new());
         for backup_dir in self.media.iter().map(|dir| BackupDir::at(dir)) {
             let listed = backup_dir.list()?;
-            let has_own =
+            let has_node_backup =
                 listed.keys().filter_map(|file| backup_dir.read(file).ok()).any(|backup| backup.label.node == *node);
             ensure!(
-                has_own,
+                has_node_backup,
                 "{} has no backup of {node}: pass that node's backup directory",
                 backup_dir.dir().display()
             );
-            let (hsm_backups, has_key) = (
+            let (hsm_backups, has_recovery_key_file) = (
                 HsmBackups::read(&backup_dir, &backups)?,
                 backups.recovery_key.is_some_and(|id| backup_dir.recovery_key(id).is_ok()),
             );
@@ -72,11 +72,11 @@ impl Prune {
                     "the contents of {path} do not match the backup that {node} listed; nothing was destroyed"
                 );
                 let replaced = match backup.label.kind {
-                    Kind::Share => is_replaced(client, &backups, &backup_dir, listed.keys(), &backup).await?,
+                    BackupKind::Share => is_replaced(client, &backups, &backup_dir, listed.keys(), &backup).await?,
                     _ => hsm_backups.supersedes(client, &backup).await,
                 };
                 ensure!(
-                    replaced && has_key,
+                    replaced && has_recovery_key_file,
                     "the directory of {path} lacks the backup that replaces it: bring this copy up to date; nothing \
                      was destroyed"
                 );
@@ -113,12 +113,13 @@ async fn is_replaced(
     let (KeyBacking::Threshold { epoch, .. }, Some(recovery_key)) = (key.backing, reported.recovery_key) else {
         return Ok(false);
     };
-    let start = format!("{}.{}.", Kind::Certificate.as_str(), old.file_name().split('.').nth(1).unwrap_or_default());
+    let certificate_prefix =
+        format!("{}.{}.", BackupKind::Certificate.as_str(), old.file_name().split('.').nth(1).unwrap_or_default());
     let mut certified = files
-        .filter(|file| file.starts_with(&start))
+        .filter(|file| file.starts_with(&certificate_prefix))
         .filter_map(|file| share::record(&backup_dir.read(file).ok()?).ok());
     let has_current = certified.any(|record| {
-        let file = share::label(Kind::Share, &record, &reported.node).file_name(recovery_key);
+        let file = share::label(BackupKind::Share, &record, &reported.node).file_name(recovery_key);
         record.name == key.name
             && record.epoch == epoch
             && (record.party(&reported.node).is_none() || backup_dir.read(&file).is_ok())

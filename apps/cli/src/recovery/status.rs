@@ -20,16 +20,16 @@ pub async fn run(client: &Client) -> CommandOutput {
     let responses = fetch_all(client).await;
     let reports = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
     let peers = client.node().await.map(|node| node.peers).unwrap_or_default().into_iter().map(|peer| peer.node);
-    let silent: Vec<_> = peers.filter(|peer| reports().all(|backups| backups.node != *peer)).collect();
+    let unreachable_nodes: Vec<_> = peers.filter(|peer| reports().all(|backups| backups.node != *peer)).collect();
     let exit = match () {
         () if !reports().all(BackupsInfo::is_healthy) => Exit::Other,
-        () if reports().count() < responses.len() || !silent.is_empty() => Exit::Unavailable,
+        () if reports().count() < responses.len() || !unreachable_nodes.is_empty() => Exit::Unavailable,
         () => Exit::Done,
     };
     let (mut text, nodes): (Vec<_>, Vec<_>) = responses
         .iter()
         .map(|(endpoint, response)| match response {
-            Ok(backups) => (block(backups), merge(json!({ "endpoint": endpoint, "up": true }), json!(backups))),
+            Ok(backups) => (status_text(backups), merge(json!({ "endpoint": endpoint, "up": true }), json!(backups))),
             Err(error) => (
                 format!("{endpoint} did not report its backup status\n{}", field("reason", error)),
                 json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
@@ -37,7 +37,7 @@ pub async fn run(client: &Client) -> CommandOutput {
         })
         .unzip();
     text.extend(
-        silent
+        unreachable_nodes
             .iter()
             .map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
     );
@@ -51,11 +51,11 @@ pub async fn run(client: &Client) -> CommandOutput {
     CommandOutput::with_exit(
         exit,
         text.join("\n"),
-        json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": silent }),
+        json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": unreachable_nodes }),
     )
 }
 
-fn block(b: &BackupsInfo) -> String {
+fn status_text(b: &BackupsInfo) -> String {
     let ago = |at: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
     let verdict = if b.is_healthy() { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(

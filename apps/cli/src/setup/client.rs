@@ -74,7 +74,7 @@ impl Init {
         let text = profile::to_toml([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");
         disk::create(&dir.join(PROFILE), text, Mode::Public)?;
         write_enrolment(&dir)?;
-        super::first_request(&dir)
+        super::write_first_csr(&dir)
     }
 }
 

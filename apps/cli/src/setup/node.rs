@@ -109,13 +109,13 @@ impl Init {
         let identity = self.machine.identity().inspect_err(|_| drop(std::fs::remove_file(dir.join(CONFIG))))?;
         pem::create_key(&dir.join(TLS_KEY))?;
         self.machine.write_enrolment(identity)?;
-        super::first_request(dir)
+        super::write_first_csr(dir)
     }
 
     fn config(&self) -> anyhow::Result<String> {
         let (Self { cluster, name, .. }, Address { host, port }) = (self, &self.machine.address);
-        let by_name = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
-        let listen = self.listen.unwrap_or(SocketAddr::new(host.parse().unwrap_or(by_name.into()), *port));
+        let default_ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+        let listen = self.listen.unwrap_or(SocketAddr::new(host.parse().unwrap_or(default_ip.into()), *port));
         let data_dir = self.data_dir.as_deref().map_or(Ok("data".into()), absolute)?;
         let (module, pin_file) = (absolute(&self.module)?, absolute(&self.pin_file)?);
         let [label, serial] = [&self.token, &self.serial].map(|text| toml::Value::from(text.as_str()));

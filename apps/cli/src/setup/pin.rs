@@ -77,7 +77,7 @@ impl Pin {
 }
 
 fn lists_node(roster: &Roster, enrolment: &Enrolment) -> bool {
-    matches!(&enrolment.entry, Entry::Node(own) if roster.cluster == enrolment.cluster && roster.node(&own.name) == Some(own))
+    matches!(&enrolment.entry, Entry::Node(enrolled) if roster.cluster == enrolment.cluster && roster.node(&enrolled.name) == Some(enrolled))
 }
 
 fn digest(text: &str) -> Result<Digest, &'static str> {

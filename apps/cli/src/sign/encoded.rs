@@ -88,19 +88,19 @@ fn parse_psbt(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
 
 /// Text before the PSBT is treated as a title. Everything after its start must be part of it.
 fn parse_psbt_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
-    let begins = |word: &String| {
+    let detect_encoding = |word: &String| {
         let start = word.chars().take(12).collect::<String>().to_ascii_lowercase();
         let is_hex = start.trim_start_matches("0x").starts_with("70736274ff");
         if word.starts_with("cHNidP") { Some(Encoding::Base64) } else { is_hex.then_some(Encoding::Hex) }
     };
-    let starts: Vec<_> = words.iter().enumerate().filter_map(|(at, word)| Some((at, begins(word)?))).collect();
-    let other = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
+    let starts: Vec<_> = words.iter().enumerate().filter_map(|(at, word)| Some((at, detect_encoding(word)?))).collect();
+    let has_word_starting_with = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
     let (at, encoding) = match starts.as_slice() {
         [one] => *one,
-        [] if other("chnidp") => {
+        [] if has_word_starting_with("chnidp") => {
             return Err("the letter case of this Base64 text was changed; export the PSBT again".into());
         }
-        [] if other("01000000") || other("02000000") => {
+        [] if has_word_starting_with("01000000") || has_word_starting_with("02000000") => {
             return Err("this is a raw transaction, which does not include its input amounts; export a PSBT".into());
         }
         [] => {
@@ -165,7 +165,7 @@ fn words(file: &[u8]) -> Result<Vec<String>, String> {
 mod tests {
     use super::*;
 
-    fn saved(text: &str) -> [Vec<u8>; 7] {
+    fn file_variants(text: &str) -> [Vec<u8>; 7] {
         let lines: Vec<_> = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line)).collect();
         [
             text.into(),
@@ -183,7 +183,7 @@ mod tests {
         let psbt = [MAGIC, &[0xfb; 200]].concat();
         assert_eq!(parse_psbt(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
         for encoding in [Encoding::Base64, Encoding::Hex] {
-            for file in saved(String::from_utf8(encoding.write(&psbt)).unwrap().trim()) {
+            for file in file_variants(String::from_utf8(encoding.write(&psbt)).unwrap().trim()) {
                 assert_eq!(parse_psbt(file), Ok((psbt.clone(), encoding)));
             }
         }
@@ -207,7 +207,7 @@ mod tests {
         for bytes in [[&[1][..], &[0; 64], &message].concat(), message] {
             assert_eq!(parse_solana(bytes.clone()), Ok((bytes.clone(), Encoding::Binary)));
             for encoding in [Encoding::Base64, Encoding::Hex, Encoding::Base58] {
-                for file in saved(String::from_utf8(encoding.write(&bytes)).unwrap().trim()) {
+                for file in file_variants(String::from_utf8(encoding.write(&bytes)).unwrap().trim()) {
                     assert_eq!(parse_solana(file), Ok((bytes.clone(), encoding)));
                 }
             }

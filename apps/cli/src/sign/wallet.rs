@@ -96,7 +96,9 @@ impl WalletOptions {
         let main = Wallet::main_network_of(kind);
         let network = match (self.network, self.of_draft) {
             (Some(network), _) => network,
-            (None, Some(own)) => own.filter(|own| own.main() == main).unwrap_or(main),
+            (None, Some(draft_network)) => {
+                draft_network.filter(|draft_network| draft_network.main() == main).unwrap_or(main)
+            }
             (None, None) => client.key(&key).await?.network_of(main),
         };
         let mut notes = Vec::new();
@@ -130,7 +132,7 @@ impl WalletOptions {
 
 /// Warns about blockhash expiry. Nodes cannot see the chain, but a blockhash is at least as old as its file.
 fn blockhash_note(file: &Path) -> String {
-    match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
+    match file.metadata().and_then(|file| file.modified()).ok().and_then(|modified_at| modified_at.elapsed().ok()) {
         Some(age) if age > BLOCKHASH_LIFETIME => {
             format!(
                 "ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; rebuild the transaction",

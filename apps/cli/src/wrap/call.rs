@@ -20,7 +20,7 @@ struct Common {
     /// An entry of the encryption context that the data is bound to. May be repeated.
     ///
     /// Unwrapping requires the same context. Do not put secrets in it, because it is recorded in the audit logs.
-    #[arg(long = "context", value_parser = pair, value_name = "KEY=VALUE")]
+    #[arg(long = "context", value_parser = parse_context_entry, value_name = "KEY=VALUE")]
     context: Vec<(String, String)>,
     /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
     ///
@@ -186,7 +186,7 @@ fn write_if_file(out: Option<&Path>, blob: &[u8]) -> anyhow::Result<()> {
     out.filter(|path| !text::is_stdout(path)).map_or(Ok(()), |path| text::write_blob(path, blob))
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+fn parse_context_entry(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("an encryption context entry must be KEY=VALUE")?;
     Ok((key.into(), value.into()))
 }

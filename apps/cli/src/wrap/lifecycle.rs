@@ -119,8 +119,12 @@ impl Destroy {
             let found: Option<KekVersionInfo> = versions.into_iter().find(|v| v.number == version);
             let found = found.ok_or_else(|| UsageError(format!("{name} has no version {version}")))?;
             if !matches!(found.state.as_str(), "enabled" | "disabled") {
-                return Err(UsageError(format!("version {version} of {name} is {}; only an enabled or disabled \
-                     version can be scheduled for destruction", found.state)).into());
+                return Err(UsageError(format!(
+                    "version {version} of {name} is {}; only an enabled or disabled \
+                     version can be scheduled for destruction",
+                    found.state
+                ))
+                .into());
             }
             return Ok(show::destruction_plan(&name, &found, now().plus(u64::from(after) * 1_000)));
         }

@@ -21,7 +21,7 @@ pub fn wrap_result(
 ) -> CommandOutput {
     let blob = text::encode_blob(&wrapped.blob);
     let mut document = by(kek, intent, &wrapped.by);
-    let mut lines = permitted(kek, intent, &wrapped.by);
+    let mut lines = verdict_lines(kek, intent, &wrapped.by);
     match out {
         Some(path) if !text::is_stdout(path) => lines.push(field("wrapped", path.display())),
         _ => lines.push(field("wrapped", &blob)),
@@ -42,23 +42,23 @@ pub fn wrap_result(
 }
 
 /// Reports an unwrap. The plaintext has already been written, and is not shown.
-pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrap_result: &Unwrapped, out: &Path) -> CommandOutput {
-    let mut document = by(kek, intent, &unwrap_result.by);
+pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrapped: &Unwrapped, out: &Path) -> CommandOutput {
+    let mut document = by(kek, intent, &unwrapped.by);
     if let Value::Object(members) = &mut document {
-        members.insert("bytes".into(), unwrap_result.plaintext.len().into());
+        members.insert("bytes".into(), unwrapped.plaintext.len().into());
         members.insert("plaintext_out".into(), json!(out));
     }
     if text::is_stdout(out) {
         return CommandOutput::success("", document);
     }
-    let mut lines = permitted(kek, intent, &unwrap_result.by);
-    lines.push(field("plaintext", format!("{} bytes in {}", unwrap_result.plaintext.len(), out.display())));
+    let mut lines = verdict_lines(kek, intent, &unwrapped.by);
+    lines.push(field("plaintext", format!("{} bytes in {}", unwrapped.plaintext.len(), out.display())));
     CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Reports the creation of a KEK.
 pub fn created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
-    let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.kek));
+    let text = format!("PERMITTED by rule {}\n{}", created.rule, kek_text(&created.kek));
     let document = with_verdict(json!(created.kek), intent, &created.rule);
     CommandOutput::success(text, document)
 }
@@ -93,7 +93,7 @@ pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Co
 
 /// Shows one KEK.
 pub fn kek(k: &KekInfo) -> CommandOutput {
-    CommandOutput::success(record(k), json!(k))
+    CommandOutput::success(kek_text(k), json!(k))
 }
 
 /// Lists KEKs, one per line.
@@ -108,7 +108,7 @@ pub fn list(keks: &[KekInfo]) -> CommandOutput {
     CommandOutput::success(text, json!({ "keks": keks }))
 }
 
-fn record(k: &KekInfo) -> String {
+fn kek_text(k: &KekInfo) -> String {
     let mut lines =
         vec![format!("KEK {}", k.name), field("home", format!("HSM of {}", k.home)), field("state", &k.state)];
     lines.extend(k.versions.iter().map(|v| field("version", line(v))));
@@ -124,7 +124,7 @@ fn state(v: &KekVersionInfo) -> String {
     format!("{} {}{at}, check value {}, created {}", v.number, v.state, v.check_value, utc(v.made_at))
 }
 
-fn permitted(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Vec<String> {
+fn verdict_lines(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Vec<String> {
     vec![
         format!("PERMITTED by rule {}", by.rule),
         field("request", intent.request_id()),

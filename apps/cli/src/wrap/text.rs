@@ -51,7 +51,11 @@ pub fn check_new(path: Option<&Path>) -> Result<(), UsageError> {
         )));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if dir.is_dir() { Ok(()) } else { Err(UsageError(format!("there is no directory {}; create it first", dir.display()))) }
+    if dir.is_dir() {
+        Ok(())
+    } else {
+        Err(UsageError(format!("there is no directory {}; create it first", dir.display())))
+    }
 }
 
 /// Checks the output path for plaintext before any request is sent. Refuses an existing file, and standard output in

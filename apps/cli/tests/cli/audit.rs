@@ -23,7 +23,7 @@ fn invalid_logs_exit_with_code_1_and_a_finding() {
 fn empty_log(world: &TestEnv, i: u8) {
     let (cluster, node) = (ClusterId::parse("dev").unwrap(), NodeName::parse(&format!("node-{i}")).unwrap());
     let (key, origin) = (SigningKey::ed25519(&[i; 32]), checkpoint::origin(&cluster, &node));
-    let end = Checkpoint::of(&cluster, &node, &Frontier::new());
+    let end = Checkpoint::from_frontier(&cluster, &node, &Frontier::new());
     let note = end.with_signature(&origin, &key.verifying_key(), &key.sign(&end.unsigned_note()));
     let dir = world.path("logs").join(node.as_str());
     std::fs::create_dir_all(&dir).unwrap();

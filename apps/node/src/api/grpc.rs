@@ -1,4 +1,5 @@
-//! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the module that implements the operation.
+//! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the module that implements
+//! the operation.
 
 mod activity;
 mod approval;

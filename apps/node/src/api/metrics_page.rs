@@ -1,4 +1,5 @@
-//! Serves `GET /metrics` over plain HTTP to a collector beside the node. There is no authentication, so the operator must restrict access to the address.
+//! Serves `GET /metrics` over plain HTTP to a collector beside the node. There is no authentication, so the operator
+//! must restrict access to the address.
 
 mod host;
 
@@ -129,7 +130,7 @@ impl MetricsPage {
         for (holder, end) in earliest_expiries(node) {
             node.metrics.set(&names::CERTIFICATE_EXPIRY, &[holder], end.map_or(0.0, |end| seconds(end.0)));
         }
-        self.update_pool();
+        self.update_presignatures();
         self.update_shares();
         self.update_backups();
         self.update_sinks();
@@ -158,12 +159,12 @@ impl MetricsPage {
         self.update_hsm().await;
     }
 
-    fn update_pool(&self) {
-        let (metrics, stocks) = (&self.node.metrics, self.node.sign.presignatures().levels());
-        let sum = |part: fn(&PoolLevel) -> usize| usize_value(stocks.values().map(part).sum());
-        metrics.set(&names::PRESIGNATURES, &["node"], sum(|stock| stock.ready));
-        metrics.set(&names::PRESIGNATURES, &["peer"], sum(|stock| stock.for_peers));
-        metrics.set(&names::PRESIGNATURES_WANTED, &[], sum(|stock| stock.target));
+    fn update_presignatures(&self) {
+        let (metrics, pool_levels) = (&self.node.metrics, self.node.sign.presignatures().levels());
+        let sum = |part: fn(&PoolLevel) -> usize| usize_value(pool_levels.values().map(part).sum());
+        metrics.set(&names::PRESIGNATURES, &["node"], sum(|pool_level| pool_level.ready));
+        metrics.set(&names::PRESIGNATURES, &["peer"], sum(|pool_level| pool_level.for_peers));
+        metrics.set(&names::PRESIGNATURES_WANTED, &[], sum(|pool_level| pool_level.target));
     }
 
     fn update_shares(&self) {

@@ -22,11 +22,11 @@ pub fn check_config(file: &Path) -> Vec<String> {
         // Nothing else can be checked.
         Err(error) => return vec![format!("{error:#}")],
     };
-    let read = startup_bundle::configured(&config);
-    let bundle = read.as_ref().ok();
+    let loaded_bundle = startup_bundle::configured(&config);
+    let bundle = loaded_bundle.as_ref().ok();
     let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir)];
     outcomes.extend(check_listeners(&config));
-    outcomes.push(read.as_ref().map(drop).map_err(|error| anyhow!("{error:#}")));
+    outcomes.push(loaded_bundle.as_ref().map(drop).map_err(|error| anyhow!("{error:#}")));
     outcomes.extend(bundle.into_iter().flat_map(|bundle| {
         [startup_bundle::check_cluster(&config, bundle), startup_bundle::own_roster_node(&config, bundle).map(drop)]
     }));
@@ -78,34 +78,38 @@ fn check_listeners(config: &Config) -> Vec<anyhow::Result<()>> {
         );
         Ok(())
     });
-    let own = all.iter().map(|(name, address)| check_local_address(name, *address));
-    distinct.chain(own).collect()
+    let local_checks = all.iter().map(|(name, address)| check_local_address(name, *address));
+    distinct.chain(local_checks).collect()
 }
 
 fn check_local_address(name: &str, address: SocketAddr) -> anyhow::Result<()> {
     let bound = TcpListener::bind((address.ip(), 0));
-    let foreign = bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);
+    let is_not_local = bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);
     let ip = address.ip();
     ensure!(
-        !foreign,
+        !is_not_local,
         "`{name}` is {address}, and this machine has no address {ip}: use one that it has, or 0.0.0.0 for all"
     );
     Ok(())
 }
 
-/// Checks each file of `[tls]` by itself and, if all are valid, whether the private key, the certificate, the CA and the roster match.
+/// Checks each file of `[tls]` by itself and, if all are valid, whether the private key, the certificate, the CA and
+/// the roster match.
 fn check_certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
     let files = &config.tls;
-    let each = [
+    let file_checks = [
         tls::certificates(&files.ca, "ca").map(drop),
         tls::certificates(&files.cert, "cert").map(drop),
         tls::check_private(&files.key).context("[tls] `key`"),
     ];
-    if each.iter().any(Result::is_err) {
-        return each.into();
+    if file_checks.iter().any(Result::is_err) {
+        return file_checks.into();
     }
-    let own = bundle.map(Bundle::roster).and_then(|roster| Some((roster, roster.node(&config.name)?)));
-    vec![Tls::load(files).and_then(|tls| own.map_or(Ok(()), |(roster, own)| tls.check(roster, own)))]
+    let roster_entry = bundle.map(Bundle::roster).and_then(|roster| Some((roster, roster.node(&config.name)?)));
+    vec![
+        Tls::load(files)
+            .and_then(|tls| roster_entry.map_or(Ok(()), |(roster, roster_entry)| tls.check(roster, roster_entry))),
+    ]
 }
 
 fn check_hsms(config: &Config) -> Vec<anyhow::Result<()>> {

@@ -38,7 +38,7 @@ struct Listeners {
 
 impl Listeners {
     /// Builds the advertised addresses. Loopback listeners are not advertised to replicas on other machines.
-    fn of(config: &Config, section: &config::Store) -> Self {
+    fn from_config(config: &Config, section: &config::Store) -> Self {
         let host = section.host();
         let is_local =
             host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
@@ -72,15 +72,17 @@ pub async fn until_owner(
         replica = open_replica(config, section, &*hsm) => replica?,
         () = &mut *stop => return Ok(None),
     };
-    let own = Listeners::of(config, section);
-    let follower =
-        Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot encode the listener addresses")?);
+    let own_listeners = Listeners::from_config(config, section);
+    let follower = Follower::new(
+        replica.clone(),
+        serde_json::to_vec(&own_listeners).context("cannot encode the listener addresses")?,
+    );
     // Bind before polling PostgreSQL, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
     let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;
     let metrics = bind_if(config.metrics.as_ref().map(|metrics| metrics.listen)).await?;
-    let (poller, mut owned) = JournalPoller::start(follower, own.grpc)?;
+    let (poller, mut owned) = JournalPoller::start(follower, own_listeners.grpc)?;
     let mut serving = JoinSet::new();
     serving.spawn(relay(grpc, poller.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone())));
     rpc.map(|rpc| serving.spawn(relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())));

@@ -122,7 +122,8 @@ fn mode(config: &Config) -> tally_hsm_adapter::Mode {
     }
 }
 
-/// Reads an HSM's capability file, if one is configured. `tally hsm doctor` writes this record of what the HSM supports.
+/// Reads an HSM's capability file, if one is configured. `tally hsm doctor` writes this record of what the HSM
+/// supports.
 pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     let Some(path) = path else { return Ok(None) };
     let path_name = path.display();

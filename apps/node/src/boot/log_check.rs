@@ -67,7 +67,7 @@ pub fn verify_tail(store: &dyn Store, config: &Config, identity: &VerifyingKey) 
     let Some(frontier) = frontier else { bail!(tampered_message(signed.size)) };
     let (first, rest) = split(&frontier, if marker.exists() { signed.size } else { STARTUP_ENTRIES_MAX });
     for subtree in first {
-        let mut check = SubtreeCheck::of(subtree);
+        let mut check = SubtreeCheck::for_subtree(subtree);
         while let Some((from, limit)) = check.next() {
             if !check.append(&store.log_entries(from, limit)?) {
                 bail!(tampered_message(signed.size));
@@ -117,7 +117,7 @@ impl UnverifiedLog {
             return Ok(());
         }
         for subtree in self.subtrees {
-            let mut check = SubtreeCheck::of(subtree);
+            let mut check = SubtreeCheck::for_subtree(subtree);
             while let Some((from, limit)) = check.next() {
                 let began = Instant::now();
                 let is_intact = match node.store.log_entries(from, limit) {
@@ -166,7 +166,7 @@ struct SubtreeCheck {
 }
 
 impl SubtreeCheck {
-    fn of(expected: Subtree) -> Self {
+    fn for_subtree(expected: Subtree) -> Self {
         Self { expected, frontier: Frontier::default() }
     }
 
@@ -203,7 +203,7 @@ mod tests {
 
     /// Whether the subtree matches its signed hash when it is read from this log.
     fn is_intact(subtree: &Subtree, log: &[Vec<u8>]) -> bool {
-        let mut check = SubtreeCheck::of(subtree.clone());
+        let mut check = SubtreeCheck::for_subtree(subtree.clone());
         while let Some((from, limit)) = check.next() {
             let at = usize::try_from(from).unwrap_or(usize::MAX);
             let batch: Vec<_> = log.iter().skip(at).take(usize::try_from(limit).unwrap_or(0)).cloned().collect();

@@ -103,14 +103,14 @@ pub async fn restore(
     let (mut files, mut report) = (Vec::new(), RestoreReport::default());
     for file in names.into_keys() {
         match backup_dir.read(&file) {
-            Ok(backup) if backup.label.cluster == *cluster => files.push(StoredBackup::of(file, &backup)),
+            Ok(backup) if backup.label.cluster == *cluster => files.push(StoredBackup::from_backup(file, &backup)),
             Ok(_) => {}
             Err(error) => report.failed.push(error.to_string()),
         }
     }
-    let has_own = files.iter().any(|stored| stored.label.node == *owner);
+    let has_own_backup = files.iter().any(|stored| stored.label.node == *owner);
     ensure!(
-        has_own,
+        has_own_backup,
         "{} has no backup of {owner}: name that node's backup directory with --restore-from",
         backup_dir.dir().display()
     );
@@ -131,12 +131,12 @@ async fn restore_hsm_keys(
     allow_older: bool,
     report: &mut RestoreReport,
 ) {
-    let own: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let outcomes = match hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own, grant, allow_older).await
-    {
-        Ok(outcomes) => outcomes,
-        Err(error) => return report.failed.push(format!("{error:#}")),
-    };
+    let own_backups: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
+    let outcomes =
+        match hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own_backups, grant, allow_older).await {
+            Ok(outcomes) => outcomes,
+            Err(error) => return report.failed.push(format!("{error:#}")),
+        };
     for (name, outcome) in outcomes {
         match outcome {
             Ok(message) => report.succeeded.push(format!("key {name}: {message}")),

@@ -129,7 +129,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
     // Older tools know only the alpha of the same protocol.
     let reflection_alpha = reflection_builder().build_v1alpha().context("cannot load the gRPC API descriptors")?;
     let limit = PEER_MESSAGE_MAX_BYTES;
-    let (open, gate) = watch::channel(false);
+    let (gate_sender, gate) = watch::channel(false);
     let server = bounded_server()
         .layer(MapRequestLayer::new(forwarded))
         .layer(CallMetricsLayer(node.metrics.clone()))
@@ -161,7 +161,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
     console::serve(&node).await?;
     // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
     grpc::health::report(&node, &health).await;
-    open.send_replace(true);
+    gate_sender.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
     let background = start_background_tasks(&node, health);

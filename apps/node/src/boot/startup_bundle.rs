@@ -59,7 +59,8 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle>
     }
 }
 
-/// Loads and verifies the bundle that the configuration names. If the node has started before, an expired bundle is accepted.
+/// Loads and verifies the bundle that the configuration names. If the node has started before, an expired bundle is
+/// accepted.
 ///
 /// # Errors
 /// An error message for the operator.
@@ -102,11 +103,11 @@ pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Resul
 /// # Errors
 /// An error message for the operator.
 pub fn check_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
-    let (theirs, ours) = (&bundle.roster().cluster, &config.cluster);
-    if theirs != ours {
+    let (bundle_cluster, configured_cluster) = (&bundle.roster().cluster, &config.cluster);
+    if bundle_cluster != configured_cluster {
         bail!(
-            "the roster is for cluster `{theirs}`, the configuration for `{ours}`: correct `cluster`, or use the \
-             bundle of that cluster"
+            "the roster is for cluster `{bundle_cluster}`, the configuration for `{configured_cluster}`: correct \
+             `cluster`, or use the bundle of that cluster"
         );
     }
     Ok(())

@@ -38,8 +38,8 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
         "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
     )?;
     let (settings, hsm) = (store::settings(config, section)?, hsm::connect(config).context("cannot use the HSM")?);
-    let (own, identity) = (config.clone(), hsm.identity());
-    let check = move |copy: &SqliteStore| log_check::verify_all(copy, &own, &identity);
+    let (check_config, identity) = (config.clone(), hsm.identity());
+    let check = move |copy: &SqliteStore| log_check::verify_all(copy, &check_config, &identity);
     let proof = match to {
         Destination::Postgres => {
             let settings = blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;

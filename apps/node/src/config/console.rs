@@ -25,10 +25,10 @@ pub struct Console {
 }
 
 impl Console {
-    pub(super) fn check(&self, own: SocketAddr, mode: Mode) -> anyhow::Result<()> {
+    pub(super) fn check(&self, node_listen: SocketAddr, mode: Mode) -> anyhow::Result<()> {
         let is_local = self.listen.ip().is_loopback();
         ensure!(
-            self.listen != own || own.port() == 0,
+            self.listen != node_listen || node_listen.port() == 0,
             "[console] `listen` is the same as the node's address; give the console a port of its own"
         );
         ensure!(self.cert.is_some() == self.key.is_some(), "[console] needs both `cert` and `key`, or neither");

@@ -15,9 +15,10 @@ pub fn describe(text: &str, error: &Error) -> anyhow::Error {
 /// Removes the value that serde quotes when it has the wrong type (`invalid type: string "1234", expected u32`) or is
 /// none of the permitted words (``unknown variant `1234`, expected `thread` or `process` ``).
 fn without_value(message: &str) -> String {
-    let quotes = ["invalid type", "invalid value", "unknown variant"].iter().any(|start| message.starts_with(start));
+    let quotes_value =
+        ["invalid type", "invalid value", "unknown variant"].iter().any(|start| message.starts_with(start));
     match message.rsplit_once(", expected ") {
-        Some((value, expected)) if quotes => {
+        Some((value, expected)) if quotes_value => {
             let kind = value.split(['"', '`']).next().unwrap_or_default().trim_end();
             format!("{kind}, expected {expected}")
         }

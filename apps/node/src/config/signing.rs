@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 /// The default covers a burst of several hundred signatures at one node, and uses at most 2 MiB.
-const PRESIGNATURES: u16 = 512;
+const DEFAULT_PRESIGNATURES: u16 = 512;
 
 /// `[signing]`.
 #[derive(Debug, Clone, Deserialize)]
@@ -16,6 +16,6 @@ pub struct Signing {
 
 impl Default for Signing {
     fn default() -> Self {
-        Self { presignatures: PRESIGNATURES }
+        Self { presignatures: DEFAULT_PRESIGNATURES }
     }
 }

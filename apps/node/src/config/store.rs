@@ -65,7 +65,7 @@ impl Store {
         self.advertise.rsplit_once(':').map_or("", |(host, _)| host)
     }
 
-    pub(super) fn check(&self, own: SocketAddr) -> anyhow::Result<()> {
+    pub(super) fn check(&self, node_listen: SocketAddr) -> anyhow::Result<()> {
         // Reject a URL in place of the path here, because later errors print the path and would reveal the password.
         let file = self.url_file.to_string_lossy();
         ensure!(
@@ -79,7 +79,7 @@ impl Store {
             "[store] `advertise` must be this replica's own host and port, such as \"10.0.0.11:7101\""
         );
         ensure!(
-            self.direct_listen != Some(own),
+            self.direct_listen != Some(node_listen),
             "[store] `direct_listen` is the node's own address; give it a port of its own"
         );
         Ok(())

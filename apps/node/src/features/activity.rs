@@ -93,10 +93,10 @@ pub async fn query<T: Send + 'static>(
 
 fn catch_up<T>(
     ctx: &Arc<ActivityContext>,
-    time: Duration,
+    time_limit: Duration,
     then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
 ) -> Result<T, ActivityError> {
-    let (path, until) = (ctx.config.data_dir.join(FILE), Instant::now() + time);
+    let (path, until) = (ctx.config.data_dir.join(FILE), Instant::now() + time_limit);
     let mut cached = ctx.index.lock();
     let index = cached.take().map_or_else(|| Index::open(&path), Ok)?;
     let index = cached.insert(index);
@@ -122,9 +122,9 @@ pub async fn maintain(ctx: Arc<ActivityContext>) {
         let (task_ctx, mut pause) = (ctx.clone(), IDLE_PAUSE);
         if now().minus(FOLLOW_MS).0 < ctx.queried_at.load(Ordering::Relaxed) {
             // Errors are ignored here. The next query hits the same error and reports it.
-            let turn =
+            let indexing_result =
                 tokio::task::spawn_blocking(move || catch_up(&task_ctx, WORK_SLICE, |_, behind| Ok(behind))).await;
-            pause = if matches!(turn, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
+            pause = if matches!(indexing_result, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
         }
         tokio::time::sleep(pause).await;
     }
@@ -155,8 +155,8 @@ pub async fn report(
 /// # Errors
 /// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
 pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), Refusal> {
-    let (bundle, range) = (ctx.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
-    Outcome::read_checked(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
+    let (bundle, range_error) = (ctx.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
+    Outcome::read_unverified(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
     let outcome = Outcome::verify(&envelope, bundle.roster())
         .filter(|outcome| outcome.client == client)
         .ok_or(Reason::IntentSignature)?;
@@ -164,9 +164,9 @@ pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), 
     let row =
         row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
-        Err(range("reporting an outcome requires bundle edition 2; set `edition = 2` in bundle.toml"))
+        Err(range_error("reporting an outcome requires bundle edition 2; set `edition = 2` in bundle.toml"))
     } else if row.reserved_id.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
-        Err(range("this node has no signature of the request; report the outcome to a node that has the result"))
+        Err(range_error("this node has no signature of the request; report the outcome to a node that has the result"))
     } else if outcome.at > now().plus(CLOCK_TOLERANCE_MS) {
         // A future-dated outcome would count as the latest for too long.
         Err(Reason::ClockSkew.into())

@@ -23,7 +23,7 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Reason, Refusal};
 use tally_mpc::BareShare;
 use tally_ports::store::WriteBatch;
-use tally_recovery::{Backup, Draft, Kind, share};
+use tally_recovery::{Backup, BackupKind, Draft, share};
 use tokio::time::Instant;
 
 /// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
@@ -105,11 +105,11 @@ pub async fn with_backup_dir<T: Send + 'static>(
 fn write(ctx: &BackupContext, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
     scan::prepare(ctx, target)?;
     let backup = Backup::seal(draft, &target.key, now(), &mut fresh_rng())?;
-    let failpoints = [Failpoint::BACKUP, Failpoint::of_backup(backup.label.kind)];
+    let failpoints = [Failpoint::BACKUP, Failpoint::for_backup(backup.label.kind)];
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::Before));
     target.backup_dir.write(&backup)?;
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::After));
-    let stored = StoredBackup::of(backup.file_name(), &backup);
+    let stored = StoredBackup::from_backup(backup.file_name(), &backup);
     scan::record_file(ctx, &stored.file, Some((target.backup_dir.stamp(&stored.file), Ok(stored.clone()))));
     Ok(stored)
 }
@@ -134,20 +134,20 @@ pub async fn share(ctx: &Arc<BackupContext>, record: &KeyRecord, share: &BareSha
 /// and lost or corrupt files.
 pub async fn maintain(ctx: Arc<BackupContext>) {
     let Some(target) = ctx.backups.target() else { return };
-    let (mut scanner, mut retried) = (scan::Scanner::default(), Instant::now());
+    let (mut scanner, mut last_retry) = (scan::Scanner::default(), Instant::now());
     loop {
         if scanner.run(&ctx, target).await {
-            let retry = retried.elapsed() >= timings().backup_retry;
+            let retry = last_retry.elapsed() >= timings().backup_retry;
             if retry {
-                retried = Instant::now();
+                last_retry = Instant::now();
             }
-            for held in ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
-                let name = &held.record.name;
+            for key_entry in ctx.keys.all().into_iter().filter(|key_entry| key_entry.state == KeyState::Active) {
+                let name = &key_entry.record.name;
                 if retry
                     || !ctx.backups.inventory().failed.contains_key(name)
-                    || has_backup(&ctx, Kind::Share, &held.record)
+                    || has_backup(&ctx, BackupKind::Share, &key_entry.record)
                 {
-                    match write_missing(&ctx, &held.record).await {
+                    match write_missing(&ctx, &key_entry.record).await {
                         Ok(()) => ctx.backups.inventory().failed.remove(name),
                         Err(refusal) => ctx.backups.inventory().failed.insert(name.clone(), refusal.to_string()),
                     };
@@ -159,27 +159,28 @@ pub async fn maintain(ctx: Arc<BackupContext>) {
     }
 }
 
-fn has_backup(ctx: &BackupContext, kind: Kind, record: &KeyRecord) -> bool {
+fn has_backup(ctx: &BackupContext, kind: BackupKind, record: &KeyRecord) -> bool {
     ctx.backups.find(&share::label(kind, record, ctx.name())).is_some()
 }
 
 /// Writes the missing backups of one key. A node without a share also writes the quorum certificate, which shows that
 /// its earlier backups are from an older epoch.
 async fn write_missing(ctx: &Arc<BackupContext>, record: &KeyRecord) -> Result<(), Refusal> {
-    let certify = |kind, bytes: Vec<u8>| store(ctx, share::certificate_draft(kind, record, ctx.name(), &bytes));
+    let store_certificate =
+        |kind, bytes: Vec<u8>| store(ctx, share::certificate_draft(kind, record, ctx.name(), &bytes));
     if let Some(retirement) = ctx.retirements.get(&record.name) {
-        if !has_backup(ctx, Kind::Retirement, record) {
-            certify(Kind::Retirement, retirement.certificate.encode_to_vec()).await?;
+        if !has_backup(ctx, BackupKind::Retirement, record) {
+            store_certificate(BackupKind::Retirement, retirement.certificate.encode_to_vec()).await?;
         }
         return Ok(());
     }
-    if !has_backup(ctx, Kind::Certificate, record) {
+    if !has_backup(ctx, BackupKind::Certificate, record) {
         // The key may have moved on to its next epoch meanwhile.
         let row = ctx.store.key(&record.name)?.filter(|row| row.record == record.to_bytes());
         let Some(certificate) = row.and_then(|row| row.certificate) else { return Ok(()) };
-        certify(Kind::Certificate, certificate).await?;
+        store_certificate(BackupKind::Certificate, certificate).await?;
     }
-    if record.party(ctx.name()).is_some() && !has_backup(ctx, Kind::Share, record) {
+    if record.party(ctx.name()).is_some() && !has_backup(ctx, BackupKind::Share, record) {
         let bare = ctx.keys.unseal_bare(record, ctx.name(), &*ctx.store, &*ctx.hsm).await?;
         share(ctx, record, &bare).await?;
     }

@@ -1,4 +1,5 @@
-//! Reports this node's bans to its peers, which show them to operators. A node bans a peer only if it has itself received an invalid message from that peer.
+//! Reports this node's bans to its peers, which show them to operators. A node bans a peer only if it has itself
+//! received an invalid message from that peer.
 //!
 //! A pending check is a record that a node stores before it verifies a peer's messages in threshold ECDSA, and deletes
 //! afterwards. It reveals a verification that a crash interrupted.

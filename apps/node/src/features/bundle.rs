@@ -124,10 +124,10 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
     let rows = ctx.store.bundles()?;
     let mut vetoes = ctx.store.vetoes()?;
     let known = rows.into_iter().map(|row| {
-        let (own, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
+        let (bundle_vetoes, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
         vetoes = others;
-        let state = state_of(ctx, &row, &own, &active);
-        KnownBundle { row, vetoes: own, state }
+        let state = state_of(ctx, &row, &bundle_vetoes, &active);
+        KnownBundle { row, vetoes: bundle_vetoes, state }
     });
     Ok(known.collect())
 }
@@ -138,12 +138,12 @@ fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &B
     // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
     // nor time-locked. The vote checks that it removes this particular machine.
     let changes_nodes = !row.restrictive && row.due == row.first_seen;
-    let counts = |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.by).is_err();
+    let is_effective = |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
     } else if row.activated.is_some() || row.previous.is_none() {
         BundleState::Replaced
-    } else if vetoes.iter().any(counts) {
+    } else if vetoes.iter().any(is_effective) {
         BundleState::Vetoed
     } else if row.previous != Some(active.digest()) {
         BundleState::Overtaken
@@ -158,7 +158,7 @@ fn state_of(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &B
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn of_version(ctx: &BundleContext, version: u64) -> Result<KnownBundle, Refusal> {
+pub fn by_version(ctx: &BundleContext, version: u64) -> Result<KnownBundle, Refusal> {
     let known = all(ctx)?.into_iter().find(|known| known.row.bundle.version == version);
     known.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("version", version.to_string()))
 }

@@ -73,14 +73,14 @@ type StartPosition = Result<Option<Position>, String>;
 
 async fn prepare(ctx: &Arc<EventsContext>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, StartPosition)>> {
     let ctx = ctx.clone();
-    let one = move |sink: &Sink| {
+    let prepare_sink = move |sink: &Sink| {
         let settings = Settings::read(sink, ctx.name())?;
         let describe =
             |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
         let start_position = start_position(&ctx, &settings).map_err(describe);
         Ok((settings, start_position))
     };
-    tokio::task::spawn_blocking(move || sinks.iter().map(one).collect())
+    tokio::task::spawn_blocking(move || sinks.iter().map(prepare_sink).collect())
         .await
         .context("the task that reads the sink settings crashed")?
 }

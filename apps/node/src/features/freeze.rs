@@ -70,9 +70,9 @@ fn check_not_lifted(ctx: &FreezeContext, frozen: &SignedFreeze) -> Result<(), Re
     Ok(())
 }
 
-fn admit(ctx: &FreezeContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
-    let owner = owner(ctx, &opened.intent().key);
-    let permit = admit_freeze(opened, owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
+fn admit(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<FreezeWork> {
+    let owner = owner(ctx, &verified.intent().key);
+    let permit = admit_freeze(verified, owner.as_ref(), ctx.name(), &ctx.bundle(), now())?;
     check_capacity(ctx, &permit.intent().tenant, &permit.operation().scope)?;
     Ok((permit, FreezeWork))
 }
@@ -95,14 +95,14 @@ impl Work for FreezeWork {
     async fn work(
         self,
         ctx: &Arc<FreezeContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         // After a failover, two nodes execute the same request, and the shared ID shows that. A node never returns
         // another node's freeze instead, because a malicious node could have sent its peers different freezes under one
         // name.
-        let (rule, id) = (started.rule().to_owned(), FreezeId::of_intent(&started.verified().digest()));
-        let frozen = started.freeze(id, &ctx.boot, now());
+        let (rule, id) = (cleared.rule().to_owned(), FreezeId::of_intent(&cleared.verified().digest()));
+        let frozen = cleared.freeze(id, &ctx.boot, now());
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
         check_not_lifted(ctx, &frozen)?;
         running.complete(frozen.batch(&ctx.boot, now()), frozen.message.encode_to_vec()).await?;
@@ -112,12 +112,13 @@ impl Work for FreezeWork {
     }
 }
 
-/// Refuses a freeze beyond the maximum number of active freezes that this node may impose, and a freeze of a single key beyond the tenant's share of that limit.
+/// Refuses a freeze beyond the maximum number of active freezes that this node may impose, and a freeze of a single key
+/// beyond the tenant's share of that limit.
 fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal> {
     let freezes = ctx.freezes.ledger();
     freezes.check_quota(ctx.name(), scope, ctx.bundle().roster(), false)?;
-    let of_keys = freezes.in_force().filter(|frozen| frozen.by == *ctx.name());
-    let owners: Vec<Tenant> = of_keys.filter_map(|frozen| owner(ctx, frozen.freeze.scope.key()?)).collect();
+    let own_freezes = freezes.in_force().filter(|frozen| frozen.by == *ctx.name());
+    let owners: Vec<Tenant> = own_freezes.filter_map(|frozen| owner(ctx, frozen.freeze.scope.key()?)).collect();
     if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::in_roster(ctx.bundle().roster())) {
         return Ok(());
     }
@@ -132,17 +133,17 @@ fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
 pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::UnfreezeResponse, Refusal> {
     let request = call.verify(Action::Unfreeze).await?;
-    let opened = request.opened.clone();
+    let verified = request.verified.clone();
     let (certificate, rule) = pipeline::run(&ctx, request, admit_lift).await?;
-    let acks = announce_to_all(&ctx, &FreezeItem::Unfreeze(opened.digest())).await;
-    let lifts = UnfreezeSpec::from_bytes(&opened.intent().content)?.lifts;
+    let acks = announce_to_all(&ctx, &FreezeItem::Unfreeze(verified.digest())).await;
+    let lifts = UnfreezeSpec::from_bytes(&verified.intent().content)?.lifts;
     let lifted = lifts.iter().map(wire::freeze_name_out).collect();
     Ok(v1::UnfreezeResponse { lifted, rule, certificate: wire::unfreeze_out(&certificate), told: Some(acks) })
 }
 
-fn admit_lift(ctx: &FreezeContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
-    let (owner, freezes) = (owner(ctx, &opened.intent().key), ctx.freezes.ledger());
-    Ok((admit_unfreeze(opened, owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
+fn admit_lift(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
+    let (owner, freezes) = (owner(ctx, &verified.intent().key), ctx.freezes.ledger());
+    Ok((admit_unfreeze(verified, owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
 }
 
 struct UnfreezeWork;
@@ -169,11 +170,11 @@ impl Work for UnfreezeWork {
     async fn work(
         self,
         ctx: &Arc<FreezeContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let own = sign_unfreeze(ctx, &started).await?;
-        let proposal = &v1::ProposeUnfreezeRequest { intent: Some(wire::envelope_out(started.verified().envelope())) };
+        let own_vote = sign_unfreeze(ctx, &cleared).await?;
+        let proposal = &v1::ProposeUnfreezeRequest { intent: Some(wire::envelope_out(cleared.verified().envelope())) };
         let request_vote = |peer| async move {
             // A peer signs only for freezes that it knows.
             announce_to(ctx, &peer).await;
@@ -181,10 +182,10 @@ impl Work for UnfreezeWork {
                 ctx.peers.call_with_probe(&peer, |mut p| async move { p.propose_unfreeze(proposal.clone()).await });
             Ok(response.await?.statement)
         };
-        let statements = majority::collect(ctx, own, request_vote, |statement, roster| {
+        let statements = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
             Unfreeze::verify(statement, roster)
                 .ok()
-                .and_then(|(by, peer_vote)| started.matches(&peer_vote).then_some(by))
+                .and_then(|(by, peer_vote)| cleared.matches(&peer_vote).then_some(by))
         });
         let certificate = UnfreezeCertificate { votes: statements.await? };
         let unfreeze = certificate.verify(ctx.bundle().roster()).map_err(|_| Reason::Bug)?;
@@ -192,9 +193,9 @@ impl Work for UnfreezeWork {
         running
             .complete(unfreeze_batch(&unfreeze, &certificate, &ctx.boot, now()), certificate.encode_to_vec())
             .await?;
-        tracing::warn!(scope = %started.operation().scope, freezes = unfreeze.lifts.len(), "freezes are lifted at a client's request");
+        tracing::warn!(scope = %cleared.operation().scope, freezes = unfreeze.lifts.len(), "freezes are lifted at a client's request");
         ctx.record_unfreeze(&unfreeze, certificate.clone());
-        Ok((certificate, started.rule().to_owned()))
+        Ok((certificate, cleared.rule().to_owned()))
     }
 }
 
@@ -208,14 +209,14 @@ pub async fn propose_unfreeze(
     proposal: v1::ProposeUnfreezeRequest,
 ) -> Result<v1::ProposeUnfreezeResponse, Refusal> {
     let (request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
-    let _action_lock = UnfreezeWork::prepare(ctx, request.opened.intent()).await;
+    let _action_lock = UnfreezeWork::prepare(ctx, request.verified.intent()).await;
     let statement = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
     Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_out(&statement)) })
 }
 
 /// Signs this node's unfreeze vote. The vote is durable before it is returned.
-async fn sign_unfreeze(ctx: &FreezeContext, started: &ClearedPermit<UnfreezeSpec>) -> Result<SignedMessage, Refusal> {
-    let (statement, batch) = started.sign_vote(&ctx.boot, now());
+async fn sign_unfreeze(ctx: &FreezeContext, cleared: &ClearedPermit<UnfreezeSpec>) -> Result<SignedMessage, Refusal> {
+    let (statement, batch) = cleared.sign_vote(&ctx.boot, now());
     commit(ctx, batch).await?;
     Ok(statement)
 }

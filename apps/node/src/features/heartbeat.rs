@@ -1,11 +1,12 @@
 //! Heartbeats (`Greeting`) between nodes. Each carries the sender's identity, incarnation (start counter), bundle and
 //! audit log size.
 //!
-//! A node that reports an earlier incarnation, or a log that does not extend its previous one, was restored from an older
-//! copy. It may have lost votes and could cast conflicting ones. It is fenced durably until an operator of this node
-//! accepts it (S-3.5, S-3.6).
+//! A node that reports an earlier incarnation, or a log that does not extend its previous one, was restored from an
+//! older copy. It may have lost votes and could cast conflicting ones. It is fenced durably until an operator of this
+//! node accepts it (S-3.5, S-3.6).
 //!
-//! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they cover fences itself: it keeps running, but refuses to vote or sign.
+//! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they
+//! cover fences itself: it keeps running, but refuses to vote or sign.
 
 mod rollback;
 
@@ -71,10 +72,10 @@ impl HeartbeatContext {
     }
 }
 
-/// The newest bundle edition that this node reports as supported. In a debug build `TALLY_TEST_EDITION` lowers it, so that
-/// tests can show how the peers treat a node of an older software version.
+/// The newest bundle edition that this node reports as supported. In a debug build `TALLY_TEST_EDITION` lowers it, so
+/// that tests can show how the peers treat a node of an older software version.
 fn announced_edition() -> Edition {
-    let lowered = || Edition::of(std::env::var("TALLY_TEST_EDITION").ok()?.parse().ok()?);
+    let lowered = || Edition::from_number(std::env::var("TALLY_TEST_EDITION").ok()?.parse().ok()?);
     if cfg!(debug_assertions) { lowered().unwrap_or(Edition::NEWEST) } else { Edition::NEWEST }
 }
 
@@ -139,7 +140,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         Err(refusal) => {
             if refusal.reason == Reason::RolledBack && ctx.bundle().edition() == Edition::One {
                 // The peer may run an older software version, which shows no signatures and can only refuse.
-                ctx.fences.with_peer(peer, |state| state.refuses = true);
+                ctx.fences.with_peer(peer, |state| state.fences_without_proof = true);
                 update_fenced_state(ctx, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
                 tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's \
@@ -157,8 +158,8 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         rollback::check_own_signatures(ctx, peer, signed).await?;
     }
     rollback::log_acceptance(ctx, peer, response.acceptance).await?;
-    let lost_more = ctx.fences.with_peer(peer, |state| {
-        state.refuses = false;
+    let has_unreported_loss = ctx.fences.with_peer(peer, |state| {
+        state.fences_without_proof = false;
         state.lost_state.is_some_and(|digest| digest.0[..] != lost_state[..])
     });
     update_fenced_state(ctx, &format!("{peer} holds this node's signature over state that this node has lost"));
@@ -169,14 +170,15 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
         tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has \
              lost no signed state; the peer's operator can accept it");
     }
-    Ok(if lost_more || peer_seen.is_some_and(|size| size != seen && seen == 0) {
+    Ok(if has_unreported_loss || peer_seen.is_some_and(|size| size != seen && seen == 0) {
         FollowUp::SendAgain
     } else {
         FollowUp::None
     })
 }
 
-/// Fences this node while peers hold its signatures over state that it has lost, and unfences it once their operators have accepted it.
+/// Fences this node while peers hold its signatures over state that it has lost, and unfences it once their operators
+/// have accepted it.
 pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
     let must_stop = !ctx.fences.may_resume();
     if must_stop == ctx.recovering.swap(must_stop, Ordering::Relaxed) {
@@ -192,7 +194,8 @@ pub fn update_fenced_state(ctx: &HeartbeatContext, why: &str) {
     }
 }
 
-/// Answers a peer's heartbeat. A peer that is refused as rolled back gets its own signatures as proof, if its software version supports that.
+/// Answers a peer's heartbeat. A peer that is refused as rolled back gets its own signatures as proof, if its software
+/// version supports that.
 ///
 /// # Errors
 /// As [`check_heartbeat`]; `HSM`.
@@ -270,7 +273,7 @@ async fn check_heartbeat(
         return stored;
     }
     *last = Some(LastHeartbeat { boot_key: cert.boot_key.clone(), sequence: heartbeat.sequence });
-    let ahead = heartbeat.bundle_version > bundle.version();
+    let has_newer_bundle = heartbeat.bundle_version > bundle.version();
     let is_fenced = matches!(&stored, Err(refusal) if refusal.reason == Reason::RolledBack);
     ctx.peers.update_status(peer, |status| {
         status.reachable = true;
@@ -282,7 +285,7 @@ async fn check_heartbeat(
         status.bans = bans::parse_reported(&heartbeat.bans);
         status.clock_offset_ms = clock_offset_ms;
     });
-    if ahead && stored.is_ok() {
+    if has_newer_bundle && stored.is_ok() {
         let (ctx, peer) = (ctx.clone(), peer.clone());
         tokio::spawn(async move { bundle::gossip::catch_up(&ctx.bundles, &peer).await });
     }
@@ -325,19 +328,20 @@ async fn store_heartbeat(
             return Err(fenced_error(ctx, peer));
         }
     };
-    let grown = is_proven && peer_head.is_none_or(|last| last.size != log.size);
+    let has_log_grown = is_proven && peer_head.is_none_or(|last| last.size != log.size);
     let mut writes = Vec::new();
     if last_start != Some(cert.incarnation) {
         writes.push(Write::PeerIncarnation { node: peer.clone(), incarnation: cert.incarnation });
     }
-    if grown {
+    if has_log_grown {
         writes.push(Write::PeerHead { node: peer.clone(), size: log.size, root: log.root });
     }
     let unsaved = ctx.fences.with_peer(peer, |state| {
         let before = state.record.clone();
         state.record.record_heartbeat(cert, envelope, &earlier);
-        // Older software versions stored a peer's log size and root hash without the signed checkpoint. Add the checkpoint when the peer next sends one.
-        if grown || is_proven && state.record.signed.checkpoint.is_empty() {
+        // Older software versions stored a peer's log size and root hash without the signed checkpoint. Add the
+        // checkpoint when the peer next sends one.
+        if has_log_grown || is_proven && state.record.signed.checkpoint.is_empty() {
             state.record.signed.checkpoint.clone_from(&heartbeat.checkpoint);
         }
         state.record != before

@@ -23,7 +23,8 @@ use tally_ports::store::hsm_backup::BackupWrite;
 use tally_ports::store::tokens::Vault;
 use tally_ports::store::{Write, WriteBatch};
 
-/// How long a request waits for its backup, which takes three small files. This is below the ten-second timeout of a tokenization call.
+/// How long a request waits for its backup, which takes three small files. This is below the ten-second timeout of a
+/// tokenization call.
 const WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// The state and handles for backups of HSM keys.

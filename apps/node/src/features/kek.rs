@@ -56,15 +56,15 @@ impl KekContext {
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
 pub async fn change(ctx: Arc<KekContext>, call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeKek).await?;
-    let key = request.opened.intent().key.clone();
+    let key = request.verified.intent().key.clone();
     let response = pipeline::run(&ctx, request, admit).await?;
     hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)
 }
 
-fn admit(ctx: &KekContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeKek> {
+fn admit(ctx: &KekContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeKek> {
     let delay = ctx.config.wrap.destroy_delay_min.ms;
-    with_kek(ctx, opened, |opened, kek| {
-        Ok((admit_change_kek(opened, kek, delay, ctx.name(), &ctx.bundle(), now())?, ChangeKek))
+    with_kek(ctx, verified, |verified, kek| {
+        Ok((admit_change_kek(verified, kek, delay, ctx.name(), &ctx.bundle(), now())?, ChangeKek))
     })
 }
 
@@ -89,14 +89,14 @@ impl Work for ChangeKek {
     async fn work(
         self,
         ctx: &Arc<KekContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let kek = &started.intent().key;
-        let (version, transfer) = match started.operation().plan {
+        let kek = &cleared.intent().key;
+        let (version, transfer) = match cleared.operation().plan {
             KekPlan::Generate(number) => {
                 let (id, created) = create_in_hsm(ctx).await?;
-                (new_version(number, id, &created, now()), created.transfer)
+                (new_version(number, id, &created, now()), created.wrapped_for_standby)
             }
             KekPlan::Replicate(version) => {
                 replicate(ctx, kek, &version).await?;
@@ -104,17 +104,18 @@ impl Work for ChangeKek {
             }
             KekPlan::Transition { from, to, .. } => (KekVersion { state: to, ..from }, None),
         };
-        running.record(started.batch(&version, transfer.clone(), &ctx.boot, now())).await?;
+        running.record(cleared.batch(&version, transfer.clone(), &ctx.boot, now())).await?;
         ctx.keks.put(kek, version, transfer);
         tracing::info!(%kek, version = %version.number, state = version.state.as_str(), "the KEK was changed");
-        Ok(started.response(&version))
+        Ok(cleared.response(&version))
     }
 }
 
 /// Copies a version to the standby HSM. If the check values differ, that HSM holds a different key under the same ID.
 async fn replicate(ctx: &Arc<KekContext>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
     let rows = ctx.store.kek_versions(Some(kek))?;
-    let transfer = rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.transfer);
+    let transfer =
+        rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.wrapped_for_standby);
     let transfer = transfer.ok_or(Reason::KekNotReplicable)?;
     match ctx.hsm.replicate_kek(version.id, transfer).await {
         Ok(check_value) if check_value == version.check_value => {
@@ -139,18 +140,18 @@ async fn replicate(ctx: &Arc<KekContext>, kek: &KeyName, version: &KekVersion) -
 /// `KEY_NOT_FOUND`; `KEY_PURPOSE` when the name belongs to a threshold key; any error of `admit`.
 fn with_kek<T>(
     ctx: &KekContext,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     admit: impl FnOnce(VerifiedIntent, KekView<'_>) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    let Intent { key, tenant, .. } = opened.intent();
-    let held = ctx.hsm_keys.get(key).ok_or_else(|| match ctx.keys.get(key) {
-        Some(held) if held.record.tenant == *tenant => {
-            Refusal::new(Reason::KeyPurpose).with("purpose", held.record.purpose.as_str())
+    let Intent { key, tenant, .. } = verified.intent();
+    let entry = ctx.hsm_keys.get(key).ok_or_else(|| match ctx.keys.get(key) {
+        Some(entry) if entry.record.tenant == *tenant => {
+            Refusal::new(Reason::KeyPurpose).with("purpose", entry.record.purpose.as_str())
         }
         _ => Reason::KeyNotFound.into(),
     })?;
     let (versions, freezes) = (ctx.keks.versions(key), ctx.freezes.ledger());
-    admit(opened, KekView { record: &held.record, state: held.state(), versions: &versions, freezes: &freezes })
+    admit(verified, KekView { record: &entry.record, state: entry.state(), versions: &versions, freezes: &freezes })
 }
 
 /// Generates the key for a KEK version in the HSM.

@@ -86,19 +86,19 @@ impl KeyContext {
 /// A [`Refusal`].
 pub async fn create(ctx: Arc<KeyContext>, call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
     let request = call.verify_any().await?;
-    let (mut key, rule) = if request.opened.intent().action == Action::CreateHsmKey {
-        hsm::create(ctx.clone(), request).await.map(|(held, rule)| (encode::hsm_key_out(&held), rule))?
+    let (mut key, rule) = if request.verified.intent().action == Action::CreateHsmKey {
+        hsm::create(ctx.clone(), request).await.map(|(entry, rule)| (encode::hsm_key_out(&entry), rule))?
     } else {
         ctx.check_signer()?;
-        pipeline::run(&ctx, request, admit).await.map(|(held, rule)| (encode::key_out(&held, None), rule))?
+        pipeline::run(&ctx, request, admit).await.map(|(entry, rule)| (encode::key_out(&entry, None), rule))?
     };
     backup::status::set_backup_status(&ctx.backup, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })
 }
 
-fn admit(ctx: &KeyContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateKey> {
-    let name_conflict = name_conflict(ctx, opened.intent());
-    Ok((admit_create(opened, name_conflict, &ctx.freezes.ledger(), ctx.name(), &ctx.bundle(), now())?, CreateKey))
+fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateKey> {
+    let name_conflict = name_conflict(ctx, verified.intent());
+    Ok((admit_create(verified, name_conflict, &ctx.freezes.ledger(), ctx.name(), &ctx.bundle(), now())?, CreateKey))
 }
 
 struct CreateKey;
@@ -116,18 +116,18 @@ impl Work for CreateKey {
     }
 
     fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let held = ctx.keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        Ok(Some((held, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
+        let entry = ctx.keys.get(&intent.key).ok_or(Reason::Tampered)?;
+        Ok(Some((entry, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
 
     async fn work(
         self,
         ctx: &Arc<KeyContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         _: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let rule = started.rule().to_owned();
-        Ok((lead(ctx, started).await?, rule))
+        let rule = cleared.rule().to_owned();
+        Ok((lead(ctx, cleared).await?, rule))
     }
 }
 
@@ -152,7 +152,8 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
     .await;
     let has_joined = |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
     if !responses.iter().all(has_joined) {
-        // Tell the peers that joined to end the session. They would otherwise hold the request until it times out, and reject a retry.
+        // Tell the peers that joined to end the session. They would otherwise hold the request until it times out, and
+        // reject a retry.
         let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
         let dismiss = |(peer, _)| deliver(&ctx.sign, &name, peer, key, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
@@ -165,7 +166,7 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.
             let certificate = wire::key_certificate_in(response.certificate);
-            return adopt(ctx, &name, certificate).await;
+            return activate_from_certificate(ctx, &name, certificate).await;
         }
     }
     let created = participate(ctx, slot, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
@@ -192,11 +193,11 @@ fn name_conflict(ctx: &KeyContext, intent: &Intent) -> Option<Refusal> {
         return Some(Reason::KeyExists.into());
     }
     let KeyEntry { record, state } = ctx.keys.get(&intent.key)?;
-    let own = record.tenant == intent.tenant;
+    let is_same_tenant = record.tenant == intent.tenant;
     match state {
-        KeyState::Pending if own && record.request_id == intent.request_id => None,
+        KeyState::Pending if is_same_tenant && record.request_id == intent.request_id => None,
         // The request that left the key pending can still complete it; no other request may take its name.
-        KeyState::Pending if own => {
+        KeyState::Pending if is_same_tenant => {
             Some(Refusal::new(Reason::KeyExists).with("pending_request", record.request_id.to_string()))
         }
         _ => Some(Reason::KeyExists.into()),
@@ -243,14 +244,14 @@ pub async fn participate(
 /// `KEY_EXISTS` when another request created it.
 pub fn certificate_for(
     ctx: &KeyContext,
-    opened: &VerifiedIntent,
-    held: &KeyEntry,
+    verified: &VerifiedIntent,
+    entry: &KeyEntry,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
-    let intent = opened.intent();
-    if (&held.record.tenant, held.record.request_id) != (&intent.tenant, intent.request_id) {
+    let intent = verified.intent();
+    if (&entry.record.tenant, entry.record.request_id) != (&intent.tenant, intent.request_id) {
         return Err(Reason::KeyExists.into());
     }
-    let row = ctx.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
+    let row = ctx.store.key(&entry.record.name)?.ok_or(Reason::KeyNotFound)?;
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(v1::ProposeKeyResponse {
@@ -259,13 +260,20 @@ pub fn certificate_for(
 }
 
 /// Activates a pending key with a peer's quorum certificate, which proves that all nodes have signed the record.
-async fn adopt(ctx: &Arc<KeyContext>, name: &KeyName, certificate: KeyCertificate) -> Result<KeyEntry, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
-    let record: KeyRecord =
-        ctx.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
+async fn activate_from_certificate(
+    ctx: &Arc<KeyContext>,
+    name: &KeyName,
+    certificate: KeyCertificate,
+) -> Result<KeyEntry, Refusal> {
+    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
+    let record: KeyRecord = ctx
+        .bundle()
+        .roster()
+        .verify_with_history(|past_roster| certificate.verify(past_roster))
+        .map_err(|_| protocol_violation())?;
     let row = ctx.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
-        return Err(bad());
+        return Err(protocol_violation());
     }
     commit(ctx, activate_batch(&CreatedKey { record: record.clone(), certificate }, &ctx.boot, now())).await?;
     ctx.keys.put(record.clone(), KeyState::Active);
@@ -284,7 +292,7 @@ pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
             continue;
         };
         let certificate = wire::key_certificate_in(reply.certificate);
-        match adopt(ctx, name, certificate).await {
+        match activate_from_certificate(ctx, name, certificate).await {
             Ok(_) => return,
             Err(refusal) => {
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's quorum certificate does not match the pending key");
@@ -295,7 +303,7 @@ pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
 
 /// Runs [`sync_key`] for every pending key.
 pub async fn sync_pending(ctx: &Arc<KeyContext>) {
-    for held in ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Pending) {
-        sync_key(ctx, &held.record.name).await;
+    for entry in ctx.keys.all().into_iter().filter(|entry| entry.state == KeyState::Pending) {
+        sync_key(ctx, &entry.record.name).await;
     }
 }

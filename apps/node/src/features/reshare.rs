@@ -91,18 +91,18 @@ pub async fn change(
     prepare_only: bool,
 ) -> Result<v1::ChangeSharesResponse, Refusal> {
     let request = call.verify_any().await?;
-    let (ctx, key) = (&ctx, &request.opened.intent().key.clone());
-    let mut response = pipeline::run(ctx, request, |ctx, opened, _| admit(ctx, opened, prepare_only)).await?;
+    let (ctx, key) = (&ctx, &request.verified.intent().key.clone());
+    let mut response = pipeline::run(ctx, request, |ctx, verified, _| admit(ctx, verified, prepare_only)).await?;
     if response.switched {
-        let certificate = Report::own(&*ctx.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
+        let certificate = Report::from_store(&*ctx.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
         response.behind = announce(ctx, &certificate).await;
     }
     Ok(response)
 }
 
-fn admit(ctx: &ReshareContext, opened: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
-    let (name, freezes) = (opened.intent().key.clone(), ctx.freezes.ledger());
-    let permit = ctx.with_key(&name, |key| admit_change(opened, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
+fn admit(ctx: &ReshareContext, verified: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
+    let (name, freezes) = (verified.intent().key.clone(), ctx.freezes.ledger());
+    let permit = ctx.with_key(&name, |key| admit_change(verified, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     let is_active = ctx.store.key(&name)?.is_some_and(|row| row.certificate.is_some());
     if is_active { Ok((permit, Change { prepare_only })) } else { Err(Reason::KeyNotActive.into()) }
 }
@@ -132,10 +132,10 @@ impl Work for Change {
     async fn work(
         self,
         ctx: &Arc<ReshareContext>,
-        started: ClearedPermit<ChangeShares>,
+        cleared: ClearedPermit<ChangeShares>,
         _: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let (permit, mut tries) = (&Arc::new(started), 1..TRIES_MAX);
+        let (permit, mut tries) = (&Arc::new(cleared), 1..TRIES_MAX);
         let from = permit.operation().from();
         let mut excluded: BTreeSet<_> =
             from.participants.iter().filter(|peer| ctx.bans.is_banned(&from.name, peer)).cloned().collect();
@@ -177,7 +177,7 @@ impl Change {
             permit.operation().from().epoch,
         )?;
         let voters = reports.keys().cloned().collect();
-        reports.insert(ctx.name().clone(), Report::own(&*ctx.store, key, request)?);
+        reports.insert(ctx.name().clone(), Report::from_store(&*ctx.store, key, request)?);
         let record = match permit.operation().next(ctx.name(), &reports, excluded, ctx.bundle().roster(), now())? {
             NextAction::Deal(proposal) => deal(ctx, permit, proposal).await?,
             NextAction::Vote(record) => *record,
@@ -200,7 +200,7 @@ impl Change {
 /// Builds the response from a change's stored result. Fails if a later change has undone it.
 fn switched_response(ctx: &ReshareContext, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
     let created = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
-    if let Some(later) = ctx.keys.get(&created.name).filter(|held| held.record.epoch > created.epoch) {
+    if let Some(later) = ctx.keys.get(&created.name).filter(|entry| entry.record.epoch > created.epoch) {
         check_in_effect(&created, &later.record)?;
     }
     Ok(v1::ChangeSharesResponse { epoch: created.epoch.0, switched: true, ..Default::default() })
@@ -217,17 +217,19 @@ async fn deal(ctx: &Arc<ReshareContext>, permit: &Permit, proposal: Proposal) ->
         epoch: proposal.epoch.0,
         dealers: proposal.dealers.iter().map(ToString::to_string).collect(),
     };
-    let own = match JoinedSession::new(ctx, permit.clone(), proposal, session).await {
+    let local_session = match JoinedSession::new(ctx, permit.clone(), proposal, session).await {
         Err(refusal) if refusal.reason == Reason::KeyChanging => return Err(refusal.into()),
-        own => own,
+        local_session => local_session,
     };
     let peers: Vec<_> = members.others().map(|(_, peer)| peer.clone()).collect();
     let call_peer = |peer| ctx.peers.call(peer, |mut p| async move { p.propose_shares(request.clone()).await });
     let responses = join_all(peers.iter().map(call_peer)).await;
     let mut refused: BTreeMap<_, _> =
         peers.iter().zip(responses).filter_map(|(peer, response)| Some((peer, response.err()?))).collect();
-    match own {
-        Ok(own) if refused.is_empty() => return Ok(own.run(ctx).await?.ok_or(Refusal::new(Reason::Bug))?),
+    match local_session {
+        Ok(local_session) if refused.is_empty() => {
+            return Ok(local_session.run(ctx).await?.ok_or(Refusal::new(Reason::Bug))?);
+        }
         Ok(_) => {}
         Err(refusal) => drop(refused.insert(ctx.name(), refusal)),
     }
@@ -251,7 +253,7 @@ async fn certify(
     peers: Vec<NodeName>,
 ) -> Result<CertifiedEpoch, Refusal> {
     let (me, bundle) = (ctx.name(), ctx.bundle());
-    let mut responses = BTreeMap::from([(me.clone(), member::assent(ctx, me, permit, record).await?)]);
+    let mut responses = BTreeMap::from([(me.clone(), member::vote_for_epoch(ctx, me, permit, record).await?)]);
     let request = &v1::ProposeEpochRequest { order: Some(forwarded_request(permit)), record: record.to_bytes() };
     let call_peer = |peer: NodeName| async move {
         let response = ctx.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;

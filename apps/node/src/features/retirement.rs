@@ -40,7 +40,8 @@ pub struct RetirementContext {
     freeze: Arc<FreezeContext>,
     bundles: Arc<BundleContext>,
     vault_store: Arc<dyn Vault>,
-    /// The digest of each peer's list of quorum certificates at the last fetch. If this node skipped one of them, the two nodes' digests never match, and this record prevents endless refetching.
+    /// The digest of each peer's list of quorum certificates at the last fetch. If this node skipped one of them, the
+    /// two nodes' digests never match, and this record prevents endless refetching.
     fetched: RwLock<BTreeMap<NodeName, Digest>>,
     /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
     write_lock: tokio::sync::Mutex<()>,
@@ -92,8 +93,8 @@ pub async fn retire_or_destroy(
     kind: KeyRetirement,
 ) -> Result<v1::KeyEnd, Refusal> {
     let request = call.verify(kind.action()).await?;
-    let (ctx, key) = (&ctx, &request.opened.intent().key.clone());
-    let rule = if is_certified(ctx, &request.opened, kind).await {
+    let (ctx, key) = (&ctx, &request.verified.intent().key.clone());
+    let rule = if is_certified(ctx, &request.verified, kind).await {
         String::new()
     } else {
         pipeline::run(ctx, request, admit).await?
@@ -107,32 +108,35 @@ pub async fn retire_or_destroy(
 
 /// Whether the operation is already certified and the client may request it. If so, it needs no more votes or
 /// approvals.
-async fn is_certified(ctx: &Arc<RetirementContext>, opened: &VerifiedIntent, kind: KeyRetirement) -> bool {
-    let intent = opened.intent();
-    if ctx.retirements.state(&intent.key) < Some(kind.certified()) || check_still_valid(ctx, opened).is_err() {
+async fn is_certified(ctx: &Arc<RetirementContext>, verified: &VerifiedIntent, kind: KeyRetirement) -> bool {
+    let intent = verified.intent();
+    if ctx.retirements.state(&intent.key) < Some(kind.state_once_certified())
+        || check_still_valid(ctx, verified).is_err()
+    {
         return false;
     }
     let _action_lock = Certify::prepare(ctx, intent).await;
     let operation = ctx.with_key(&intent.key, |key| RetirementRequest::read(intent, key));
-    let decided = operation.and_then(|operation| ApprovalQuery::of(opened, &operation).decide(&ctx.bundle(), now()));
+    let decided =
+        operation.and_then(|operation| ApprovalQuery::for_operation(verified, &operation).decide(&ctx.bundle(), now()));
     decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
 }
 
 /// Checks that a request is either completed, or within its validity period and neither cancelled nor rejected.
-fn check_still_valid(ctx: &RetirementContext, opened: &VerifiedIntent) -> Result<(), Refusal> {
-    if request::stored_result(ctx, opened)?.is_some() {
+fn check_still_valid(ctx: &RetirementContext, verified: &VerifiedIntent) -> Result<(), Refusal> {
+    if request::stored_result(ctx, verified)?.is_some() {
         return Ok(());
     }
-    let intent = opened.intent();
+    let intent = verified.intent();
     check_sign_times(intent, now())?;
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
     check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)
 }
 
-fn admit(ctx: &RetirementContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
-    let (name, freezes) = (opened.intent().key.clone(), ctx.freezes.ledger());
+fn admit(ctx: &RetirementContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Certify> {
+    let (name, freezes) = (verified.intent().key.clone(), ctx.freezes.ledger());
     let permit =
-        ctx.with_key(&name, |key| admit_retirement(opened, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
+        ctx.with_key(&name, |key| admit_retirement(verified, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     // The name of a pending key may still be assigned to a different key record.
     let state = ctx.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(ctx.keys.get(&name)?.state));
     if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
@@ -163,25 +167,25 @@ impl Work for Certify {
     async fn work(
         self,
         ctx: &Arc<RetirementContext>,
-        started: ClearedPermit<RetirementRequest>,
+        cleared: ClearedPermit<RetirementRequest>,
         running: &RunningRequest,
     ) -> Result<String, Refusal> {
-        let (own, vote) = (cast(ctx, &started).await?, started.vote());
+        let (own_vote, vote) = (cast_vote(ctx, &cleared).await?, cleared.vote());
         let proposal = &v1::ProposeKeyEndRequest {
-            intent: Some(wire::envelope_out(started.verified().envelope())),
-            bundle_digest: started.bundle().0.to_vec(),
-            approvals: started.approvals().iter().map(wire::envelope_out).collect(),
+            intent: Some(wire::envelope_out(cleared.verified().envelope())),
+            bundle_digest: cleared.bundle().0.to_vec(),
+            approvals: cleared.approvals().iter().map(wire::envelope_out).collect(),
             retirement: ctx.retirements.get(&vote.key).map(|retired| certificate_out(&retired.certificate)),
         };
         let request_vote = |peer| async move {
-            check_updated(ctx, &peer)?;
+            check_peer_version(ctx, &peer)?;
             Ok(ctx
                 .peers
                 .call_with_probe(&peer, |mut p| async move { p.propose_key_end(proposal.clone()).await })
                 .await?
                 .vote)
         };
-        let votes = majority::collect(ctx, own, request_vote, |statement, roster| {
+        let votes = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
             RetirementVote::verify(statement, roster).ok().and_then(|(by, peer_vote)| (peer_vote == vote).then_some(by))
         });
         let (votes, needed) = (votes.await?, RetirementCertificate::votes_needed(ctx.bundle().roster()));
@@ -191,7 +195,7 @@ impl Work for Certify {
         receive(ctx, RetirementCertificate { votes }).await?;
         // `receive` has completed the request, unless another request for the same operation came first.
         running.complete(Default::default(), vote.to_bytes()).await?;
-        Ok(started.rule().to_owned())
+        Ok(cleared.rule().to_owned())
     }
 }
 
@@ -210,15 +214,18 @@ pub async fn on_proposal(
     }
     let (mut request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_in(Some(approval)));
-    request.opened = request.opened.with_approvals(approvals.collect::<Result<_, _>>()?);
-    let _action_lock = Certify::prepare(ctx, request.opened.intent()).await;
-    let vote = cast(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
+    request.verified = request.verified.with_approvals(approvals.collect::<Result<_, _>>()?);
+    let _action_lock = Certify::prepare(ctx, request.verified.intent()).await;
+    let vote = cast_vote(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
     Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_out(&vote)) })
 }
 
 /// Signs this node's vote. It is on the disk before it is returned.
-async fn cast(ctx: &RetirementContext, started: &ClearedPermit<RetirementRequest>) -> Result<SignedMessage, Refusal> {
-    let (vote, batch) = started.sign_vote(&ctx.boot, now());
+async fn cast_vote(
+    ctx: &RetirementContext,
+    cleared: &ClearedPermit<RetirementRequest>,
+) -> Result<SignedMessage, Refusal> {
+    let (vote, batch) = cleared.sign_vote(&ctx.boot, now());
     commit(ctx, batch).await?;
     Ok(vote)
 }
@@ -234,7 +241,7 @@ async fn announce(
         if to == ctx.name() {
             return Ok(finish(ctx, key).await);
         }
-        check_updated(ctx, to)?;
+        check_peer_version(ctx, to)?;
         if ctx.freezes.ledger().check_unfrozen(key).is_err() {
             // The peer must not erase the key because it has missed the freeze.
             freeze::gossip::announce_to(&ctx.freeze, to).await;
@@ -268,7 +275,7 @@ async fn finish(ctx: &RetirementContext, key: &KeyName) -> v1::AnnounceKeyEndRes
 }
 
 /// Fails for a peer that runs version 0.1. It lacks these calls and would otherwise appear unreachable.
-fn check_updated(ctx: &RetirementContext, peer: &NodeName) -> Result<(), Refusal> {
+fn check_peer_version(ctx: &RetirementContext, peer: &NodeName) -> Result<(), Refusal> {
     let is_older = ctx.peers.status(peer).edition == Some(Edition::One.number());
     if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }
 }

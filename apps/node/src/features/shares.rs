@@ -81,7 +81,7 @@ pub async fn maintain(ctx: Arc<SharesContext>) {
                 // The decrypted share is dropped immediately.
                 let result = ctx.keys.unseal(&entry.record, ctx.name(), &*ctx.store, &*ctx.hsm).await.map(drop);
                 // A share that was replaced or destroyed during the test is not lost.
-                let is_active = ctx.keys.get(&entry.record.name).is_some_and(|now| now.record == entry.record);
+                let is_active = ctx.keys.get(&entry.record.name).is_some_and(|current| current.record == entry.record);
                 if is_active && ctx.retirements.get(&entry.record.name).is_none() {
                     ctx.health.record_test(&entry.record.name, share_state(&result));
                 }

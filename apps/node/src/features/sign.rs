@@ -100,22 +100,26 @@ impl SignContext {
 /// # Errors
 /// A [`Refusal`].
 pub async fn sign(ctx: &Arc<SignContext>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
-    let (opened, origin) = decisions::verify_intent(ctx, caller, envelope).await?;
-    sign_verified(ctx, opened, origin).await
+    let (verified, origin) = decisions::verify_intent(ctx, caller, envelope).await?;
+    sign_verified(ctx, verified, origin).await
 }
 
 /// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign_verified(ctx: &Arc<SignContext>, opened: VerifiedIntent, origin: Origin) -> Result<Vec<u8>, Refusal> {
-    let is_large = opened.intent().detached.is_some();
+pub async fn sign_verified(
+    ctx: &Arc<SignContext>,
+    verified: VerifiedIntent,
+    origin: Origin,
+) -> Result<Vec<u8>, Refusal> {
+    let is_large = verified.intent().detached.is_some();
     let work = async {
-        match ctx.hsm_keys.get_for_tenant(&opened.intent().tenant, &opened.intent().key) {
-            Some(held) => hsm::sign(ctx, opened, origin, held).await,
+        match ctx.hsm_keys.get_for_tenant(&verified.intent().tenant, &verified.intent().key) {
+            Some(held) => hsm::sign(ctx, verified, origin, held).await,
             None => {
                 ctx.check_owner()?;
-                lead::sign(&NodeHost::new(ctx), &opened, &origin).await
+                lead::sign(&NodeHost::new(ctx), &verified, &origin).await
             }
         }
     };

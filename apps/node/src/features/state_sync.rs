@@ -154,7 +154,8 @@ async fn sync_from(host: &SyncingNode<'_>, teller: &NodeName) {
 /// # Errors
 /// As [`SyncProgress::read`].
 pub fn status(ctx: &StateSyncContext) -> Result<Option<v1::Learning>, Refusal> {
-    // Use the same in-memory flag that makes this node reject calls. The store shows state sync as finished slightly earlier.
+    // Use the same in-memory flag that makes this node reject calls. The store shows state sync as finished slightly
+    // earlier.
     if !ctx.state_sync.in_progress() {
         return Ok(None);
     }
@@ -190,8 +191,8 @@ impl SyncHost for SyncingNode<'_> {
         read(&*self.0.store)
     }
 
-    async fn commit(&self, step: WriteBatch) -> Result<(), Refusal> {
-        commit(self.0, step).await
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
+        commit(self.0, batch).await
     }
 
     async fn fetch(&self, source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal> {
@@ -204,8 +205,8 @@ impl SyncHost for SyncingNode<'_> {
         Ok(ctx.peers.call(source, |mut p| async move { p.hand_over(request).await }).await?.page)
     }
 
-    async fn store_control(&self, source: &NodeName, stop: KeyControl) -> Result<(), Refusal> {
-        let stored = match stop {
+    async fn store_control(&self, source: &NodeName, control: KeyControl) -> Result<(), Refusal> {
+        let stored = match control {
             KeyControl::Unfreeze(certificate) => {
                 freeze::gossip::store_unfreeze(&self.0.freeze, source, certificate).await.map(drop)
             }

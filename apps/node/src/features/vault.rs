@@ -60,15 +60,15 @@ pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
 /// any other node.
 fn with_domain<T>(
     ctx: &VaultContext,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     admit: impl FnOnce(VerifiedIntent, DomainView<'_>, Option<&LoadedDomain>) -> Result<T, Refusal>,
 ) -> Result<(T, Arc<LoadedDomain>), Refusal> {
-    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
-    let is_home = held.record.home == *ctx.name();
-    let loaded = if is_home { Some(ctx.vaults.load(&domain_of(&held.record)?)?) } else { None };
+    let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::DomainNotFound)?;
+    let is_home = entry.record.home == *ctx.name();
+    let loaded = if is_home { Some(ctx.vaults.load(&domain_of(&entry.record)?)?) } else { None };
     let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), ctx.freezes.ledger());
-    let view = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
-    Ok((admit(opened, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
+    let view = DomainView { record: &entry.record, state: entry.state(), domain_state, freezes: &freezes };
+    Ok((admit(verified, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }
 
 /// An index key's id on the HSM.

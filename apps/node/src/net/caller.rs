@@ -49,7 +49,7 @@ impl Caller {
     }
 
     /// Reads a verified certificate.
-    pub fn of(certificate: &[u8]) -> Self {
+    pub fn from_certificate(certificate: &[u8]) -> Self {
         let Ok((_, cert)) = X509Certificate::from_der(certificate) else { return Self::unknown() };
         let expires_at = not_after(&cert);
         match CertificateName::read(&cert) {

@@ -206,7 +206,7 @@ async fn handshake(
     tcp.set_nodelay(true)?;
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await??;
     let caller = match stream.get_ref().1.peer_certificates().and_then(|c| c.first()) {
-        Some(certificate) => Caller::of(certificate),
+        Some(certificate) => Caller::from_certificate(certificate),
         None => Caller::unknown(),
     };
     let slot = connections.take_slot(&caller).map_err(|reason| {

@@ -31,7 +31,10 @@ pub async fn connect_first<T, F: Future<Output = Result<T>>>(
     };
     let attempts: Vec<_> = (0..).zip(addresses).map(attempt).collect();
     if attempts.is_empty() {
-        return Err(Error::new(ErrorKind::NotFound, "the host name has no address; check DNS and the configured address"));
+        return Err(Error::new(
+            ErrorKind::NotFound,
+            "the host name has no address; check DNS and the configured address",
+        ));
     }
     select_ok(attempts).await.map(|(connected, _)| connected)
 }

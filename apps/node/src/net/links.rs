@@ -226,12 +226,12 @@ impl Peers {
                 if caller_deadline_first && timed_out {
                     return Err(Reason::Deadline.into());
                 }
-                let typed = tonic_types::StatusExt::get_details_error_info(&status).is_some();
-                self.update_status(peer, |s| s.reachable = typed);
-                if typed {
+                let has_error_info = tonic_types::StatusExt::get_details_error_info(&status).is_some();
+                self.update_status(peer, |s| s.reachable = has_error_info);
+                if has_error_info {
                     self.record_response(peer, begin);
                 }
-                if typed { Err(refusal.with("node", peer.as_str())) } else { Err(unreachable()) }
+                if has_error_info { Err(refusal.with("node", peer.as_str())) } else { Err(unreachable()) }
             }
             Err(_) if caller_deadline_first => Err(Reason::Deadline.into()),
             Err(_) => {
@@ -318,8 +318,8 @@ impl Peers {
 }
 
 /// The difference of two clocks in milliseconds.
-pub fn clock_offset(theirs: UnixMillis, ours: UnixMillis) -> i64 {
-    i64::try_from(i128::from(theirs.0) - i128::from(ours.0)).unwrap_or(i64::MAX)
+pub fn clock_offset(peer_time: UnixMillis, local_time: UnixMillis) -> i64 {
+    i64::try_from(i128::from(peer_time.0) - i128::from(local_time.0)).unwrap_or(i64::MAX)
 }
 
 /// A channel to `node` at `address`, not connected yet.

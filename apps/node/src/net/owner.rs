@@ -44,7 +44,7 @@ type QueuedBatch = (PreparedBatch, oneshot::Sender<()>);
 /// The link to one owner.
 pub struct OwnerLink {
     key: Arc<JournalKey>,
-    calls: Vec<Channel>,
+    call_channels: Vec<Channel>,
     next: AtomicUsize,
     batches: mpsc::Sender<QueuedBatch>,
 }
@@ -65,12 +65,14 @@ impl OwnerLink {
         let (batches, waiting) = mpsc::channel(4 * BATCHES_PER_CALL_MAX);
         tokio::spawn(send_loop(channel()?, key.clone(), waiting));
         let calls = (0..CONNECTIONS).map(|_| channel()).collect::<Result<_, _>>()?;
-        Ok(Self { key, calls, next: AtomicUsize::new(0), batches })
+        Ok(Self { key, call_channels: calls, next: AtomicUsize::new(0), batches })
     }
 
-    /// Asks the owner to commit a write batch prepared at `revision`, the store's change counter for keys, freezes and bundles. Returns whether it is known to be durable.
+    /// Asks the owner to commit a write batch prepared at `revision`, the store's change counter for keys, freezes and
+    /// bundles. Returns whether it is known to be durable.
     pub async fn commit(&self, batch: &WriteBatch, revision: u64) -> bool {
-        let Some(batch) = PreparedBatch::of(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX)
+        let Some(batch) =
+            PreparedBatch::from_batch(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX)
         else {
             return false;
         };
@@ -81,7 +83,7 @@ impl OwnerLink {
     /// Forwards a call to the owner on behalf of `caller`. Returns `None` if the owner is unreachable.
     pub async fn forward(&self, caller: &Caller, mut call: http::Request<Body>) -> Option<http::Response<Body>> {
         call.headers_mut().insert(forwarded_caller::HEADER, forwarded_caller::header(&self.key, caller)?);
-        let channel = self.calls.get(self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS)?.clone();
+        let channel = self.call_channels.get(self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS)?.clone();
         channel.oneshot(call).await.ok()
     }
 }

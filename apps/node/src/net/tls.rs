@@ -73,12 +73,12 @@ impl Tls {
                  renewed for the old key, or have a bundle add the new key first (`tally policy nodes`)"
             );
         }
-        let (own, intermediates) = loaded.chain.split_first().context("the node has no TLS certificate")?;
-        let checked = loaded.client_verifier.verify_client_cert(own, intermediates, UnixTime::now());
+        let (leaf_cert, intermediates) = loaded.chain.split_first().context("the node has no TLS certificate")?;
+        let checked = loaded.client_verifier.verify_client_cert(leaf_cert, intermediates, UnixTime::now());
         checked.map(drop).map_err(|error| {
             anyhow!("{path_name} is not valid now under {}: {} ({error})", self.paths.ca.display(), advice(&error))
         })?;
-        if Caller::of(own).node(roster).is_none_or(|named| named.name != node.name) {
+        if Caller::from_certificate(leaf_cert).node(roster).is_none_or(|named| named.name != node.name) {
             bail!(
                 "{path_name} does not name this node: it needs exactly one URI among its alternative names, \
                  spiffe://{}/node/{}; have it reissued for the same key",
@@ -87,7 +87,8 @@ impl Tls {
             );
         }
         let name = server_name(&node.address).context("this node's address in the roster is not valid")?;
-        let host_check = loaded.server_verifier.verify_server_cert(own, intermediates, &name, &[], UnixTime::now());
+        let host_check =
+            loaded.server_verifier.verify_server_cert(leaf_cert, intermediates, &name, &[], UnixTime::now());
         host_check.map(drop).map_err(|error| {
             anyhow!(
                 "{path_name} is not for {}, this node's address in the roster: have it reissued for the same key, with \
@@ -117,8 +118,8 @@ impl Tls {
     /// When the certificate cannot be parsed.
     pub fn spki_sha256(&self) -> anyhow::Result<String> {
         let loaded = self.loaded();
-        let own = loaded.chain.first().context("the node has no TLS certificate")?;
-        crate::net::caller::spki_sha256(own).context("cannot parse the node's TLS certificate")
+        let leaf_cert = loaded.chain.first().context("the node has no TLS certificate")?;
+        crate::net::caller::spki_sha256(leaf_cert).context("cannot parse the node's TLS certificate")
     }
 
     /// Connects to a peer at `address`, which is the roster's address or a replica's. The peer must have the name and
@@ -137,12 +138,15 @@ impl Tls {
         let addresses: Vec<_> = tokio::net::lookup_host(address).await?.collect();
         let stream = dial::connect_first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
-        let remote = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
+        let remote = certificate.map_or_else(Caller::unknown, |c| Caller::from_certificate(c));
         match remote.node(roster) {
             Some(node) if node.name == *peer => {
                 Ok(ExpiringStream::new(stream, remote, loaded.expiry.own, self.clone()))
             }
-            _ => Err(std::io::Error::other("the node at that address does not match the roster: its TLS certificate has a different name or key, or has expired")),
+            _ => Err(std::io::Error::other(
+                "the node at that address does not match the roster: its TLS certificate \
+                 has a different name or key, or has expired",
+            )),
         }
     }
 }
@@ -167,7 +171,7 @@ impl TlsState {
         }
         let roots = Arc::new(roots);
         let chain = certificates(&paths.cert, "cert")?;
-        let expiry = CertExpiry::of(&chain, &authorities, &provider);
+        let expiry = CertExpiry::for_chain(&chain, &authorities, &provider);
         check_private(&paths.key)?;
         let key = || {
             PrivateKeyDer::from_pem_file(&paths.key)
@@ -225,14 +229,15 @@ fn advice(error: &rustls::Error) -> &'static str {
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "another authority has signed it, so have it signed by that one, or add the other to the file"
         }
-        Error::InvalidCertificate(CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }) => {
-            "a node is server and client, so have it issued for both (serverAuth, clientAuth)"
-        }
+        Error::InvalidCertificate(
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
+        ) => "a node is server and client, so have it issued for both (serverAuth, clientAuth)",
         _ => "have it reissued",
     }
 }
 
-/// Whether only its owner, or the service that receives it as a systemd credential or Kubernetes secret, can read a file.
+/// Whether only its owner, or the service that receives it as a systemd credential or Kubernetes secret, can read a
+/// file.
 pub fn is_private(mode: u32, owner: u32) -> bool {
     mode & 0o077 == 0 || tally_domain::secret::is_managed_credential(mode, owner)
 }
@@ -246,8 +251,8 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     })?;
     if !is_private(metadata.mode(), metadata.uid()) {
         // Check for a wrong path first, because advice to run `chmod` would not help then.
-        let start = std::fs::read(path).unwrap_or_default();
-        let has = |marker: &str| start.windows(marker.len()).any(|at| at == marker.as_bytes());
+        let contents = std::fs::read(path).unwrap_or_default();
+        let has = |marker: &str| contents.windows(marker.len()).any(|at| at == marker.as_bytes());
         if has("-----BEGIN") && !has("PRIVATE KEY-----") {
             bail!("{path_name} holds no private key; correct the path in the configuration");
         }

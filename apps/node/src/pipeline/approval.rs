@@ -1,6 +1,6 @@
 //! Requests that are pending approval. Stores them, verifies approvers' signed approvals and rejections, and
-//! re-evaluates the policy with those. `features::sign::approved` signs a request once it has enough approvals. Card numbers
-//! are revealed, and keys retired or destroyed, only when the client repeats its request.
+//! re-evaluates the policy with those. `features::sign::approved` signs a request once it has enough approvals. Card
+//! numbers are revealed, and keys retired or destroyed, only when the client repeats its request.
 //!
 //! The `owner` of a pending request is the node to which the client sent it. It is unrelated to the owner replica.
 
@@ -56,18 +56,18 @@ impl DecodedRequest {
             Self::Threshold(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
             Self::Hsm(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
             Self::Tokens(subject) => subject.approval_query(),
-            Self::KeyRetirement(opened, operation, _) => ApprovalQuery::of(opened, operation),
-            Self::Shares(opened, operation, _) => ApprovalQuery::of(opened, &**operation),
+            Self::KeyRetirement(verified, operation, _) => ApprovalQuery::for_operation(verified, operation),
+            Self::Shares(verified, operation, _) => ApprovalQuery::for_operation(verified, &**operation),
         }
     }
 
     /// The request.
-    pub fn opened(&self) -> &VerifiedIntent {
+    pub fn verified(&self) -> &VerifiedIntent {
         match self {
             Self::Threshold(subject) => subject.verified(),
             Self::Hsm(subject) => subject.verified(),
             Self::Tokens(subject) => subject.verified(),
-            Self::KeyRetirement(opened, ..) | Self::Shares(opened, ..) => opened,
+            Self::KeyRetirement(verified, ..) | Self::Shares(verified, ..) => verified,
         }
     }
 
@@ -86,35 +86,35 @@ impl DecodedRequest {
 ///
 /// # Errors
 /// As [`admit::subject`].
-pub async fn decode(ctx: &Arc<Pipeline>, opened: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
-    let name = opened.intent().key.clone();
-    if ShareChange::ACTIONS.contains(&opened.intent().action) {
+pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
+    let name = verified.intent().key.clone();
+    if ShareChange::ACTIONS.contains(&verified.intent().action) {
         request::fetch_key_record(ctx, &name).await;
-        let operation = ctx.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
-        let votes = u32::try_from(Quorum::of(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::Shares(Box::new(opened), Box::new(operation), votes));
+        let operation = ctx.with_key(&name, |key| ChangeShares::read(verified.intent(), key))?;
+        let votes = u32::try_from(Quorum::for_roster(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
+        return Ok(DecodedRequest::Shares(Box::new(verified), Box::new(operation), votes));
     }
-    if KeyRetirement::of(opened.intent().action).is_some() {
+    if KeyRetirement::from_action(verified.intent().action).is_some() {
         if ctx.hsm_keys.get(&name).is_none() {
             request::fetch_key_record(ctx, &name).await;
         }
-        let operation = ctx.with_key(&name, |key| RetirementRequest::read(opened.intent(), key))?;
+        let operation = ctx.with_key(&name, |key| RetirementRequest::read(verified.intent(), key))?;
         let votes = u32::try_from(RetirementCertificate::votes_needed(ctx.bundle().roster())).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::KeyRetirement(Box::new(opened), operation, votes));
+        return Ok(DecodedRequest::KeyRetirement(Box::new(verified), operation, votes));
     }
-    if let Some(held) = ctx.hsm_keys.get(&name) {
-        if held.is_domain() {
-            if held.record.tenant != opened.intent().tenant {
+    if let Some(entry) = ctx.hsm_keys.get(&name) {
+        if entry.is_domain() {
+            if entry.record.tenant != verified.intent().tenant {
                 return Err(Reason::DomainNotFound.into());
             }
-            return Ok(DecodedRequest::Tokens(Box::new(TokenRequest::read(opened)?)));
+            return Ok(DecodedRequest::Tokens(Box::new(TokenRequest::read(verified)?)));
         }
-        let subject = hsm_sign::subject(opened, &held.record, held.state())?;
+        let subject = hsm_sign::subject(verified, &entry.record, entry.state())?;
         return Ok(DecodedRequest::Hsm(Box::new(subject)));
     }
-    let held = request::get_or_fetch_key(ctx, peer, &name).await;
-    let key = held.as_ref().map(|(record, state)| (&**record, *state));
-    Ok(DecodedRequest::Threshold(Box::new(admit::subject(opened, key)?)))
+    let entry = request::get_or_fetch_key(ctx, peer, &name).await;
+    let key = entry.as_ref().map(|(record, state)| (&**record, *state));
+    Ok(DecodedRequest::Threshold(Box::new(admit::subject(verified, key)?)))
 }
 
 /// Verifies and decodes a stored request that is pending approval.
@@ -123,8 +123,8 @@ pub async fn decode(ctx: &Arc<Pipeline>, opened: VerifiedIntent, peer: &NodeName
 /// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
 pub async fn decode_row(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    let opened = request::content::verify_with_content(ctx, envelope, &Origin::Peer(row.owner.clone())).await?;
-    decode(ctx, opened, &row.owner).await
+    let verified = request::content::verify_with_content(ctx, envelope, &Origin::Peer(row.owner.clone())).await?;
+    decode(ctx, verified, &row.owner).await
 }
 
 /// The approvals and rejections of a request.
@@ -141,34 +141,34 @@ pub fn stored_approvals(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> 
 /// As `decide`; `REJECTED`, `CANCELLED`.
 pub async fn decide_with_approvals<T>(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     mut decide: impl FnMut(VerifiedIntent) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    cancel::check_not_cancelled(ctx, &opened.intent().tenant, opened.intent().request_id)?;
-    let missing = match decide(opened.clone()) {
+    cancel::check_not_cancelled(ctx, &verified.intent().tenant, verified.intent().request_id)?;
+    let approvals_required = match decide(verified.clone()) {
         Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal,
         decided => return decided,
     };
-    let intent = opened.intent();
+    let intent = verified.intent();
     let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
     check_not_rejected(&rows)?;
     if rows.is_empty() {
-        return Err(missing);
+        return Err(approvals_required);
     }
-    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
-    decide(opened.clone().with_approvals(decoded.policy_query().valid_approvals(&ctx.bundle(), &rows, now())))
+    let decoded = decode(ctx, verified.clone(), ctx.name()).await?;
+    decide(verified.clone().with_approvals(decoded.policy_query().valid_approvals(&ctx.bundle(), &rows, now())))
 }
 
 /// Logs why this node does not sign a client's request. A request that lacks approvals becomes pending.
 pub async fn queue_or_refuse(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: Origin,
     refusal: Refusal,
 ) -> Refusal {
     match refusal.reason {
-        Reason::ApprovalsRequired => queue_for_approval(ctx, opened, origin, refusal).await,
-        _ => decisions::log_refusal(ctx, opened, origin, refusal).await,
+        Reason::ApprovalsRequired => queue_for_approval(ctx, verified, origin, refusal).await,
+        _ => decisions::log_refusal(ctx, verified, origin, refusal).await,
     }
 }
 
@@ -182,14 +182,19 @@ pub fn check_open(ctx: &Pipeline, tenant: &Tenant, request: RequestId, rows: &[A
 }
 
 /// Stores a client's request as pending approval and announces it to every node. Returns the error for the client.
-async fn queue_for_approval(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, origin: Origin, missing: Refusal) -> Refusal {
-    match start_pending(ctx, opened, origin.clone(), &missing).await {
+async fn queue_for_approval(
+    ctx: &Arc<Pipeline>,
+    verified: &VerifiedIntent,
+    origin: Origin,
+    approvals_required: Refusal,
+) -> Refusal {
+    match start_pending(ctx, verified, origin.clone(), &approvals_required).await {
         Ok(name) => {
             gossip::announce_to_all(ctx, &name).await;
-            missing
+            approvals_required
         }
         Err(refusal) if refusal.reason == Reason::Overloaded => {
-            decisions::log_refusal(ctx, opened, origin, refusal).await
+            decisions::log_refusal(ctx, verified, origin, refusal).await
         }
         Err(refusal) => refusal,
     }
@@ -197,14 +202,14 @@ async fn queue_for_approval(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, origin
 
 async fn start_pending(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: Origin,
-    missing: &Refusal,
+    approvals_required: &Refusal,
 ) -> Result<RequestName, Refusal> {
-    let decoded = decode(ctx, opened.clone(), ctx.name()).await?;
+    let decoded = decode(ctx, verified.clone(), ctx.name()).await?;
     let _lock = ctx.approvals.write_lock().await;
-    let is_new = store_pending(ctx, &decoded, origin, ctx.name(), missing).await?;
-    let intent = opened.intent();
+    let is_new = store_pending(ctx, &decoded, origin, ctx.name(), approvals_required).await?;
+    let intent = verified.intent();
     let name = (intent.tenant.clone(), intent.request_id);
     if is_new {
         ctx.approvals.mark_changed(&name);
@@ -219,9 +224,9 @@ async fn store_pending(
     decoded: &DecodedRequest,
     origin: Origin,
     owner: &NodeName,
-    missing: &Refusal,
+    approvals_required: &Refusal,
 ) -> Result<bool, Refusal> {
-    let (opened, intent) = (decoded.opened(), decoded.opened().intent());
+    let (verified, intent) = (decoded.verified(), decoded.verified().intent());
     let stored = pending_row(ctx, &intent.tenant, intent.request_id)?;
     let is_new = stored.is_none_or(|row| row.bundle != ctx.bundle().digest());
     let batch = if is_new {
@@ -229,7 +234,8 @@ async fn store_pending(
         let tenants = tenants::in_roster(ctx.bundle().roster());
         if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
-                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota; retry after some of its requests have completed or expired"
+                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota; \
+                 retry after some of its requests have completed or expired"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }
@@ -237,7 +243,7 @@ async fn store_pending(
     } else {
         WriteBatch::default()
     };
-    decisions::log_pending(ctx, opened, origin, missing, batch).await?;
+    decisions::log_pending(ctx, verified, origin, approvals_required, batch).await?;
     Ok(is_new)
 }
 
@@ -348,13 +354,13 @@ async fn log_refused(ctx: &Arc<Pipeline>, request: RequestId, refusal: Refusal) 
 /// `REJECTED`; `STORAGE`.
 pub async fn store_approvals(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     approvals: &[Envelope],
 ) -> Result<(), Refusal> {
     if approvals.is_empty() {
         return Ok(());
     }
-    let intent = opened.intent();
+    let intent = verified.intent();
     let rows = stored_approvals(ctx, &intent.tenant, intent.request_id)?;
     let batch = new_approvals_batch(approvals, &rows, &ctx.boot, now())?;
     if batch.writes.is_empty() { Ok(()) } else { commit(ctx, batch).await }

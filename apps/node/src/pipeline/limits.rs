@@ -63,10 +63,10 @@ pub fn home_bucket_name_writes(ctx: &Pipeline, work: &HomeWork) -> Vec<Write> {
 /// [`BudgetExhausted`]; `STORAGE`.
 pub fn find_budget(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     search: &BudgetSearch,
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    buckets::find_budget(ctx, holder, search, now(), &mut fresh_rng())
+    buckets::find_budget(ctx, claimant, search, now(), &mut fresh_rng())
 }
 
 /// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
@@ -77,11 +77,11 @@ pub fn find_budget(
 /// `STORAGE`.
 pub fn refuse_exhausted(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     charges: &[Charge],
-    full: BudgetExhausted,
+    exhausted: BudgetExhausted,
 ) -> Result<Refusal, Refusal> {
-    buckets::exhausted_refusal(ctx, holder, charges, full, now())
+    buckets::exhausted_refusal(ctx, claimant, charges, exhausted, now())
 }
 
 /// Returns the existing reservations that conflict with those that a claimant proposes.
@@ -90,10 +90,10 @@ pub fn refuse_exhausted(
 /// As [`buckets::find_conflicts`].
 pub fn conflicts_of(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     reservations: &Reservations,
 ) -> Result<Vec<BucketConflict>, Refusal> {
-    buckets::find_conflicts(ctx, holder, Some(reservations))
+    buckets::find_conflicts(ctx, claimant, Some(reservations))
 }
 
 /// Builds the vote request for a node outside the signer set S.

@@ -38,7 +38,7 @@ pub async fn verify_forwarded(
 ) -> Result<VerifiedIntent, Refusal> {
     let envelope: Envelope = wire::envelope_in(envelope)?;
     match content::verify_with_content(ctx, envelope.clone(), origin).await {
-        Ok(opened) => Ok(opened),
+        Ok(verified) => Ok(verified),
         Err(refusal) => Err(decisions::refuse_unverified(ctx, &envelope, origin.clone(), refusal).await),
     }
 }
@@ -47,9 +47,9 @@ pub async fn verify_forwarded(
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent.
-pub fn stored_result(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
-    let intent = opened.intent();
-    recovery::stored_result(ctx.store.request(&intent.tenant, &intent.request_id)?, opened)
+pub fn stored_result(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+    let intent = verified.intent();
+    recovery::stored_result(ctx.store.request(&intent.tenant, &intent.request_id)?, verified)
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a
@@ -82,17 +82,17 @@ pub async fn get_or_fetch_key(
     leader: &NodeName,
     name: &KeyName,
 ) -> Option<(Arc<KeyRecord>, KeyState)> {
-    if let Some(held) = ctx.keys.get(name) {
-        return Some((held.record, held.state));
+    if let Some(entry) = ctx.keys.get(name) {
+        return Some((entry.record, entry.state));
     }
     let request = v1::FetchKeyRequest { name: name.to_string() };
     let response = ctx.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
     let certificate = wire::key_certificate_in(response.certificate);
-    let opened =
+    let verified_record =
         ctx.vouchers.verify(ctx.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
-    let record = opened.ok()??;
+    let record = verified_record.ok()??;
     (record.name == *name).then(|| {
-        let held = ctx.keys.put_if_absent(record);
-        (held.record, held.state)
+        let entry = ctx.keys.put_if_absent(record);
+        (entry.record, entry.state)
     })
 }

@@ -43,16 +43,16 @@ impl RunningRequest {
     /// # Errors
     /// As [`commit`].
     pub async fn complete(&self, mut batch: WriteBatch, result: Vec<u8>) -> Result<(), Refusal> {
-        batch.writes.push(complete(self.request.opened.intent(), result, now()));
+        batch.writes.push(complete(self.request.verified.intent(), result, now()));
         self.record(batch).await
     }
 
     /// Prepends the request and its permit to a write batch, unless they are already logged.
     pub fn with_permit(&self, mut batch: WriteBatch) -> WriteBatch {
-        let Request { ctx, opened, origin } = &self.request;
+        let Request { ctx, verified, origin } = &self.request;
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
-            batch.writes.insert(0, decisions::reserve_id(opened));
-            batch.log_entries.splice(0..0, decisions::permit_entries(ctx, opened, origin.clone(), rule, summary));
+            batch.writes.insert(0, decisions::reserve_id(verified));
+            batch.log_entries.splice(0..0, decisions::permit_entries(ctx, verified, origin.clone(), rule, summary));
         }
         batch
     }
@@ -60,15 +60,15 @@ impl RunningRequest {
     /// Announces a durable result if the request needed approvals, because the other nodes still list it as pending.
     pub fn announce_if_approved(&self, result: &[u8]) {
         if self.was_approved {
-            approval::broadcast_result(&self.request.ctx, Audience::All, &self.request.opened, result);
+            approval::broadcast_result(&self.request.ctx, Audience::All, &self.request.verified, result);
         }
     }
 
     pub(super) async fn log_refusal(&self, refusal: Refusal) -> Refusal {
-        let Request { ctx, opened, origin } = &self.request;
+        let Request { ctx, verified, origin } = &self.request;
         match refusal.reason {
-            Reason::RequestIdConflict => decisions::log_conflict(ctx, opened, origin.clone(), refusal).await,
-            _ => decisions::log_refusal(ctx, opened, origin.clone(), refusal).await,
+            Reason::RequestIdConflict => decisions::log_conflict(ctx, verified, origin.clone(), refusal).await,
+            _ => decisions::log_refusal(ctx, verified, origin.clone(), refusal).await,
         }
     }
 }

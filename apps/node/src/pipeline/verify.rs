@@ -28,7 +28,7 @@ impl Call {
     /// As [`decisions::verify_intent`]; `MALFORMED`. The refusal is logged.
     pub async fn verify(self, action: Action) -> Result<Request, Refusal> {
         let request = self.verify_any().await?;
-        if request.opened.intent().action == action {
+        if request.verified.intent().action == action {
             return Ok(request);
         }
         request.or_log(Err(Refusal::malformed("action"))).await
@@ -39,8 +39,8 @@ impl Call {
     /// # Errors
     /// As [`decisions::verify_intent`].
     pub async fn verify_any(self) -> Result<Request, Refusal> {
-        let (opened, origin) = decisions::verify_intent(&self.ctx, self.client, self.envelope).await?;
-        Ok(Request { ctx: self.ctx, opened, origin })
+        let (verified, origin) = decisions::verify_intent(&self.ctx, self.client, self.envelope).await?;
+        Ok(Request { ctx: self.ctx, verified, origin })
     }
 }
 
@@ -49,7 +49,7 @@ pub struct Request {
     /// This node's pipeline.
     pub ctx: Arc<Pipeline>,
     /// The intent.
-    pub opened: VerifiedIntent,
+    pub verified: VerifiedIntent,
     /// Its sender, for the log.
     pub origin: Origin,
 }
@@ -58,26 +58,26 @@ impl Request {
     /// Verifies an intent that a leader has forwarded, and takes the request's in-flight lock.
     ///
     /// # Errors
-    /// As [`request::verify_forwarded`]; `CONTENTION` when another task has the request: two leaders must not wait for each
-    /// other.
+    /// As [`request::verify_forwarded`]; `CONTENTION` when another task has the request: two leaders must not wait for
+    /// each other.
     pub async fn from_leader(
         ctx: &Arc<Pipeline>,
         leader: NodeName,
         intent: Option<v1::Envelope>,
     ) -> Result<(Self, Guard), Refusal> {
         let origin = Origin::Peer(leader);
-        let opened = request::verify_forwarded(ctx, intent, &origin).await?;
-        let intent = opened.intent();
+        let verified = request::verify_forwarded(ctx, intent, &origin).await?;
+        let intent = verified.intent();
         tracing::Span::current().record("request", intent.request_id.to_string());
         let guard = ctx.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
-        Ok((Self { ctx: ctx.clone(), opened, origin }, guard))
+        Ok((Self { ctx: ctx.clone(), verified, origin }, guard))
     }
 
     /// Returns the outcome, and logs it first if it is an error.
     pub(super) async fn or_log<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
         match outcome {
             Ok(value) => Ok(value),
-            Err(refusal) => Err(decisions::log_refusal(&self.ctx, &self.opened, self.origin.clone(), refusal).await),
+            Err(refusal) => Err(decisions::log_refusal(&self.ctx, &self.verified, self.origin.clone(), refusal).await),
         }
     }
 }

@@ -56,7 +56,7 @@ impl BucketCache {
         let mut free = budget
             .take()
             .filter(|budget| budget.is_valid_for(charge, at))
-            .unwrap_or_else(|| FreeBudget::of(state, charge, at));
+            .unwrap_or_else(|| FreeBudget::from_ledger(state, charge, at));
         free.advance(state, at);
         Ok(read(state, budget.insert(free)))
     }
@@ -108,7 +108,7 @@ fn get_or_load<'a>(
 
 impl BatchReservations {
     /// Collects the reservations in a write batch.
-    pub fn of(batch: &WriteBatch) -> Self {
+    pub fn from_batch(batch: &WriteBatch) -> Self {
         let reservations = batch.writes.iter().filter_map(|write| match write {
             Write::ReserveBudget { claimant: by, reservations, .. } => Some((by.clone(), reservations.clone())),
             _ => None,

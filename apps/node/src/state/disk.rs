@@ -17,11 +17,11 @@ use tally_ports::store::{Store, StoreError, Write, WriteBatch};
 /// The reason a write batch was not committed.
 #[derive(Debug)]
 pub enum CommitError {
-    /// The batch contains a vote, a limit reservation or the release of a partial signature, but this node was restored from an older copy and may
-    /// have lost earlier ones.
+    /// The batch contains a vote, a limit reservation or the release of a partial signature, but this node was restored
+    /// from an older copy and may have lost earlier ones.
     Recovering,
     /// This replica is a follower, and the owner did not confirm the batch.
-    NotTaken,
+    NotConfirmedByOwner,
     /// The store rejected the batch.
     Store(StoreError),
 }
@@ -30,7 +30,7 @@ impl From<CommitError> for Refusal {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Recovering => Reason::Recovering.into(),
-            CommitError::NotTaken => ForwardToOwner.into(),
+            CommitError::NotConfirmedByOwner => ForwardToOwner.into(),
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
                 match refusal.reason {
@@ -58,9 +58,9 @@ pub async fn commit(ctx: &Core, batch: WriteBatch) -> Result<(), Refusal> {
 /// [`CommitError`].
 pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError> {
     if let Replication::Follower { owner, revision } = &ctx.replication {
-        return if owner.commit(&batch, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
+        return if owner.commit(&batch, *revision).await { Ok(()) } else { Err(CommitError::NotConfirmedByOwner) };
     }
-    let failpoint = Failpoint::of(&batch);
+    let failpoint = Failpoint::for_batch(&batch);
     failpoint.pause(Moment::Before).await;
     failpoint.crash_if_set(Moment::Before);
     failpoint.check_disk_space().map_err(CommitError::Store)?;
@@ -70,17 +70,17 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
     if batch.writes.iter().any(is_binding) && ctx.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
-    let bucket_changes = BatchReservations::of(&batch);
-    let last = batch.log_entries.last().map(|entry| leaf_hash(entry));
-    let others = (batch.log_entries.len() as u64).saturating_sub(1);
+    let bucket_changes = BatchReservations::from_batch(&batch);
+    let last_entry_hash = batch.log_entries.last().map(|entry| leaf_hash(entry));
+    let last_entry_offset = (batch.log_entries.len() as u64).saturating_sub(1);
     let begin = Instant::now();
     let (queued, saved_peers) = ctx.fences.with_unsaved(|writes| {
         batch.writes.extend(writes);
         ctx.store.commit(batch)
     });
     let committed = queued.await.inspect_err(|_| ctx.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
-    if let Some(hash) = last {
-        ctx.last_written.record(LastLogEntry { index: committed.first_entry + others, hash });
+    if let Some(hash) = last_entry_hash {
+        ctx.last_written.record(LastLogEntry { index: committed.first_entry + last_entry_offset, hash });
     }
     ctx.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
     ctx.buckets.apply(bucket_changes);
@@ -95,7 +95,7 @@ pub async fn write(ctx: &Core, mut batch: WriteBatch) -> Result<(), CommitError>
 /// # Errors
 /// [`StoreError`].
 pub async fn commit_direct(store: &dyn Store, batch: WriteBatch) -> Result<(), StoreError> {
-    let failpoint = Failpoint::of(&batch);
+    let failpoint = Failpoint::for_batch(&batch);
     failpoint.crash_if_set(Moment::Before);
     store.commit(batch).await?;
     failpoint.crash_if_set(Moment::After);

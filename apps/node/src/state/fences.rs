@@ -23,19 +23,19 @@ pub struct PeerFenceState {
     /// The number of this node's audit log entries that the peer last reported having seen.
     pub seen_entries: u64,
     /// Digest of the peer's own signatures that this node last sent back to it.
-    pub echoed: Option<Digest>,
+    pub echoed_digest: Option<Digest>,
     /// Digest of this node's own signatures that the peer last sent back, while this node lacks some of what they
     /// cover.
     pub lost_state: Option<Digest>,
     /// Whether the peer has fenced this node without sending signatures as proof, as version 0.1 does.
-    pub refuses: bool,
+    pub fences_without_proof: bool,
     unsaved: bool,
 }
 
 /// The rollback detection state for all peers.
 pub struct Fences {
     peers: Mutex<HashMap<NodeName, PeerFenceState>>,
-    nodes: AtomicUsize,
+    node_count: AtomicUsize,
 }
 
 impl Fences {
@@ -53,7 +53,7 @@ impl Fences {
         };
         let others = roster.nodes.iter().map(|n| &n.name).filter(|name| *name != me);
         let peers = others.map(|name| Ok((name.clone(), load_peer(name)?))).collect::<Result<_, StoreError>>()?;
-        Ok(Self { peers: Mutex::new(peers), nodes: roster.nodes.len().into() })
+        Ok(Self { peers: Mutex::new(peers), node_count: roster.nodes.len().into() })
     }
 
     /// Forgets a machine that is replaced or removed. The caller clears the stored part.
@@ -63,7 +63,7 @@ impl Fences {
 
     /// Notes how many nodes a new roster has.
     pub fn set_nodes(&self, nodes: usize) {
-        self.nodes.store(nodes, Ordering::Relaxed);
+        self.node_count.store(nodes, Ordering::Relaxed);
     }
 
     fn peers(&self) -> MutexGuard<'_, HashMap<NodeName, PeerFenceState>> {
@@ -102,9 +102,8 @@ impl Fences {
         };
         let unsaved: Vec<_> = peers.iter_mut().filter_map(take_unsaved).collect();
         let names = unsaved.iter().map(|(peer, _)| peer.clone()).collect();
-        let queued = queue(
-            unsaved.into_iter().map(|(node, encoded)| Write::PeerState { node, state: encoded }).collect(),
-        );
+        let queued =
+            queue(unsaved.into_iter().map(|(node, encoded)| Write::PeerState { node, state: encoded }).collect());
         (queued, names)
     }
 
@@ -120,22 +119,23 @@ impl Fences {
         let mut peers = self.peers();
         let restored_again = peers.get(peer).is_some_and(|state| state.record.has_accepted);
         for (name, state) in peers.iter_mut() {
-            let before = (state.record.ahead, state.record.has_accepted);
+            let before = (state.record.has_seen_lost_state, state.record.has_accepted);
             if name == peer {
-                state.record.ahead = true;
+                state.record.has_seen_lost_state = true;
                 state.lost_state = Some(digest(signed));
             }
             state.record.has_accepted &= !restored_again;
-            state.unsaved |= before != (state.record.ahead, state.record.has_accepted);
+            state.unsaved |= before != (state.record.has_seen_lost_state, state.record.has_accepted);
         }
     }
 
-    /// Whether this node may vote and sign: either no peer has shown that it lost state, or enough operators have accepted it since.
+    /// Whether this node may vote and sign: either no peer has shown that it lost state, or enough operators have
+    /// accepted it since.
     pub fn may_resume(&self) -> bool {
         let mut peers = self.peers();
-        let allowed = peers.values().all(|state| !state.refuses)
-            && fence::may_resume(peers.values().map(|state| &state.record), self.nodes.load(Ordering::Relaxed));
-        if allowed && peers.values().all(|state| !state.record.ahead) {
+        let allowed = peers.values().all(|state| !state.fences_without_proof)
+            && fence::may_resume(peers.values().map(|state| &state.record), self.node_count.load(Ordering::Relaxed));
+        if allowed && peers.values().all(|state| !state.record.has_seen_lost_state) {
             // Acceptances count for one restore: after another one, operators must accept this node again.
             for state in peers.values_mut().filter(|state| state.record.has_accepted) {
                 (state.record.has_accepted, state.unsaved) = (false, true);

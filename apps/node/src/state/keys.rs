@@ -159,7 +159,7 @@ async fn decrypt_share(
     if sealed.is_empty() {
         return Err(ShareError::Missing);
     }
-    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
     hsm.unseal(id, record.share_aad(me).0.to_vec(), sealed).await.map_err(ShareError::Hsm)
 }
 

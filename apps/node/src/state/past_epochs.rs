@@ -14,8 +14,8 @@ pub struct PastEpochs {
 }
 
 impl PastEpochs {
-    /// Returns a key's past epochs that ended with a change of holders or threshold. Every signature needs this, so it is
-    /// cached.
+    /// Returns a key's past epochs that ended with a change of holders or threshold. Every signature needs this, so it
+    /// is cached.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -42,7 +42,8 @@ impl PastEpochs {
         let reshared = self.reshared(key, store)?;
         let Some(any) = reshared.first() else { return Ok(Vec::new()) };
         let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.reserved_id.at);
-        // If the request ID was copied from a peer, it was first used before this node's row was written, at an unknown time.
+        // If the request ID was copied from a peer, it was first used before this node's row was written, at an unknown
+        // time.
         let first_seen =
             if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
         Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())

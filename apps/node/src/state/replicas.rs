@@ -22,8 +22,8 @@ pub enum Replication {
     Follower {
         /// The link that carries its write batches.
         owner: Arc<OwnerLink>,
-        /// The store's change counter (revision) at which its in-memory state was loaded. The owner accepts only write batches of the
-        /// current revision.
+        /// The store's change counter (revision) at which its in-memory state was loaded. The owner accepts only write
+        /// batches of the current revision.
         revision: u64,
     },
 }

@@ -36,8 +36,8 @@ impl KeyRetirements {
         for row in store.key_retirements()? {
             let certificate =
                 RetirementCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
-            let vote = certificate.claimed().map_err(|_| Reason::Tampered)?;
-            if vote.key != row.key || vote.stage.certified() != row.state.min(RetirementState::Destroying) {
+            let vote = certificate.unverified_vote().map_err(|_| Reason::Tampered)?;
+            if vote.key != row.key || vote.stage.state_once_certified() != row.state.min(RetirementState::Destroying) {
                 return Err(Reason::Tampered.into());
             }
             retirements.put(RetiredKey { state: row.state, vote, certificate });

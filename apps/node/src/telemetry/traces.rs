@@ -64,13 +64,13 @@ impl Exporter {
 
     /// The subscriber's layer that exports spans.
     pub fn layer<S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync>(&self) -> Box<dyn Layer<S> + Send + Sync> {
-        let ours = |target: &str| target == TRACE || target == CRATE || target.starts_with("tally_node::");
+        let is_own_target = |target: &str| target == TRACE || target == CRATE || target.starts_with("tally_node::");
         tracing_opentelemetry::layer()
             .with_tracer(self.0.tracer("tallyd"))
             .with_location(false)
             .with_threads(false)
             .with_tracked_inactivity(false)
-            .with_filter(filter_fn(move |metadata| metadata.is_span() && ours(metadata.target())))
+            .with_filter(filter_fn(move |metadata| metadata.is_span() && is_own_target(metadata.target())))
             .boxed()
     }
 

@@ -65,10 +65,10 @@ pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String
         }
         (Material::Tokens { spec }, domain) => {
             let domain = domain.as_ref().filter(|domain| Digest::of(&domain.record) == *spec);
-            cards(
+            verify_cards(
                 reader,
                 file,
-                &Domain::open(
+                &DomainKeys::open(
                     domain
                         .context("the token domain's specification is missing or does not match the recorded digest")?,
                     &keys,
@@ -78,7 +78,7 @@ pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String
     }
 }
 
-fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result<String> {
+fn verify_cards(reader: &Reader<'_>, file: &KeyFile, domain: &DomainKeys) -> anyhow::Result<String> {
     let (mut rows, mut decrypted) = (0_u64, 0_u64);
     for page in reader.pages(file) {
         for card in page?.cards {
@@ -92,13 +92,13 @@ fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result
 }
 
 /// The keys of a token domain, by version.
-struct Domain {
+struct DomainKeys {
     name: TokenDomain,
     data_keys: BTreeMap<u32, LessSafeKey>,
     index_keys: BTreeMap<u32, hmac::Key>,
 }
 
-impl Domain {
+impl DomainKeys {
     fn open(image: &DomainImage, keys: &Keys) -> anyhow::Result<Self> {
         let name = DomainSpec::from_bytes(&image.record)?.domain;
         let mut data_keys = BTreeMap::new();

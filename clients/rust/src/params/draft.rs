@@ -22,8 +22,8 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Decides now whether to detach the content (send it separately from the intent), because that affects the digest that risk providers sign. Leaves space for their
-    /// attestations.
+    /// Decides now whether to detach the content (send it separately from the intent), because that affects the digest
+    /// that risk providers sign. Leaves space for their attestations.
     pub(super) fn new(mut intent: Intent) -> Result<Self, ClientError> {
         if intent.action != Action::Sign {
             return Err(ClientError::Order { field: "action", want: "only signing requests can carry attestations" });
@@ -74,7 +74,7 @@ impl Draft {
     ///
     /// # Errors
     /// [`ClientError::Order`].
-    pub fn seal(mut self, profile: &Profile) -> Result<SignedIntent, ClientError> {
+    pub fn sign(mut self, profile: &Profile) -> Result<SignedIntent, ClientError> {
         self.attestations.sort_by(|(one, _), (other, _)| one.source.cmp(&other.source));
         let intent =
             Intent { statements: self.attestations.into_iter().map(|(_, envelope)| envelope).collect(), ..self.intent };

@@ -18,7 +18,8 @@ pub struct SignedIntent {
 }
 
 impl SignedIntent {
-    /// Signs an intent. Content is detached only if the envelope would exceed 64 KiB, because older nodes do not support detached content.
+    /// Signs an intent. Content is detached only if the envelope would exceed 64 KiB, because older nodes do not
+    /// support detached content.
     pub(super) fn sign(mut intent: Intent, profile: &Profile) -> Result<Self, ClientError> {
         let key = profile.intent_key()?;
         let seal = |intent: &Intent| {
@@ -31,7 +32,10 @@ impl SignedIntent {
             intent.detached = Some(ContentRef::of(&intent.content).ok_or(too_large("at most 16 MiB"))?);
             envelope = seal(&intent);
         }
-        Ok(Self { intent, envelope: envelope.ok_or(too_large("the intent must be at most 64 KiB with its signature"))? })
+        Ok(Self {
+            intent,
+            envelope: envelope.ok_or(too_large("the intent must be at most 64 KiB with its signature"))?,
+        })
     }
 
     /// The request ID, which is the request's permanent idempotency key.
@@ -64,8 +68,10 @@ impl SignedIntent {
     /// # Errors
     /// [`ClientError::Order`].
     pub fn from_bytes(bytes: &[u8], profile: &Profile) -> Result<Self, ClientError> {
-        let bad =
-            || ClientError::Order { field: "kept intent", want: "it must be an envelope that this profile's key has signed" };
+        let bad = || ClientError::Order {
+            field: "kept intent",
+            want: "it must be an envelope that this profile's key has signed",
+        };
         let envelope: Envelope = prost::Message::decode(bytes).map_err(|_| bad())?;
         let mut intent = Intent::open(&envelope, &profile.intent_key()?.verifying_key()).map_err(|_| bad())?;
         if intent.detached.is_some() {

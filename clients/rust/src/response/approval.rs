@@ -48,7 +48,8 @@ pub struct PendingInfo {
     pub said: Vec<ApprovalInfo>,
     /// The eligible approvers, with their keys. Empty in lists.
     pub approvers: Vec<(ApproverName, Vec<VerifyingKey>)>,
-    /// The approvers who operate the requesting client, with their keys. They may not approve or reject the request. Empty in lists.
+    /// The approvers who operate the requesting client, with their keys. They may not approve or reject the request.
+    /// Empty in lists.
     pub initiators: Vec<(ApproverName, Vec<VerifyingKey>)>,
 }
 

@@ -185,20 +185,20 @@ pub struct ReplayCounts {
     pub assumes: Vec<String>,
 }
 
-pub(crate) fn evaluation(j: Option<v1::Judgement>) -> Result<EvaluationInfo, BadField> {
-    let j = j.ok_or(BadField("judgement"))?;
+pub(crate) fn evaluation(wire: Option<v1::Judgement>) -> Result<EvaluationInfo, BadField> {
+    let wire = wire.ok_or(BadField("judgement"))?;
     Ok(EvaluationInfo {
-        bundle: name(j.version, &j.bundle)?,
-        verdict: j.verdict,
-        reason: non_empty(j.reason),
-        facts: j.facts,
-        rules: j.rules,
-        near_misses: j.near_misses.into_iter().map(|n| (n.rule, n.condition)).collect(),
-        missing: j.missing,
-        approvers: j.approvers.iter().map(|name| person(name)).collect::<Result<_, _>>()?,
-        charges: charges(j.charges)?,
-        errors: j.errors,
-        uncounted: j.uncounted,
+        bundle: name(wire.version, &wire.bundle)?,
+        verdict: wire.verdict,
+        reason: non_empty(wire.reason),
+        facts: wire.facts,
+        rules: wire.rules,
+        near_misses: wire.near_misses.into_iter().map(|n| (n.rule, n.condition)).collect(),
+        missing: wire.missing,
+        approvers: wire.approvers.iter().map(|name| person(name)).collect::<Result<_, _>>()?,
+        charges: charges(wire.charges)?,
+        errors: wire.errors,
+        uncounted: wire.uncounted,
     })
 }
 

@@ -34,7 +34,8 @@ pub struct Signed {
     pub certificate: QuorumCertificate,
     /// The signed bytes: a 32-byte digest for ECDSA, or the message for Ed25519.
     pub signed_bytes: Vec<u8>,
-    /// All signatures in the order of the request, if it asks for a list of them; the fields above then describe the first signature.
+    /// All signatures in the order of the request, if it asks for a list of them; the fields above then describe the
+    /// first signature.
     pub signatures: Vec<ListedSignature>,
     /// The type of `signed_payload` for Bitcoin and Solana: a PSBT or transaction with this key's signatures, a BIP-322
     /// witness, or a signature followed by its off-chain message. Lists of requests omit the payload and

@@ -26,8 +26,8 @@ pub struct KeySigner {
     /// The state of its share, by its own report; `None` while that is not known. Nodes of older versions do not report
     /// it.
     pub share: Option<ShareState>,
-    /// Why the reporting node does not currently sign with it: `away` (unreachable), `fenced`, `banned` or `bundle` (it has a different active policy bundle).
-    /// Later versions may add reasons.
+    /// Why the reporting node does not currently sign with it: `away` (unreachable), `fenced`, `banned` or `bundle` (it
+    /// has a different active policy bundle). Later versions may add reasons.
     pub barred: Option<String>,
 }
 

@@ -1,4 +1,5 @@
-//! The status of a node's event sinks: the external systems, such as webhooks, to which it delivers events from its audit log.
+//! The status of a node's event sinks: the external systems, such as webhooks, to which it delivers events from its
+//! audit log.
 
 use tally_domain::UnixMillis;
 use tally_proto::v1;

@@ -95,15 +95,15 @@ pub struct ChangedKek {
 
 pub(crate) fn data_key(r: v1::GenerateDataKeyResponse) -> Result<DataKey, BadField> {
     let plaintext = (!r.plaintext.is_empty()).then_some(SecretBytes::new(r.plaintext));
-    Ok(DataKey { wrapped: parts(r.wrapped, r.version, r.rule, &r.home)?, plaintext })
+    Ok(DataKey { wrapped: wrapped_blob(r.wrapped, r.version, r.rule, &r.home)?, plaintext })
 }
 
 pub(crate) fn wrapped(r: v1::WrapResponse) -> Result<Wrapped, BadField> {
-    parts(r.wrapped, r.version, r.rule, &r.home)
+    wrapped_blob(r.wrapped, r.version, r.rule, &r.home)
 }
 
 pub(crate) fn rewrapped(r: v1::RewrapResponse) -> Result<Wrapped, BadField> {
-    parts(r.wrapped, r.version, r.rule, &r.home)
+    wrapped_blob(r.wrapped, r.version, r.rule, &r.home)
 }
 
 pub(crate) fn unwrapped(r: v1::UnwrapResponse) -> Result<Unwrapped, BadField> {
@@ -114,7 +114,7 @@ pub(crate) fn unwrapped(r: v1::UnwrapResponse) -> Result<Unwrapped, BadField> {
     Ok(Unwrapped { plaintext, by: by(r.version, r.rule, &r.home)? })
 }
 
-fn parts(blob: Vec<u8>, version: u32, rule: String, home: &str) -> Result<Wrapped, BadField> {
+fn wrapped_blob(blob: Vec<u8>, version: u32, rule: String, home: &str) -> Result<Wrapped, BadField> {
     if !(1..=BLOB_MAX_BYTES).contains(&blob.len()) {
         return Err(BadField("wrapped"));
     }

@@ -69,7 +69,7 @@ fn names(count: u8) -> BTreeSet<FreezeName> {
 fn intent_encoding_matches_the_contract() {
     let profile = profile();
     for params in sample_params() {
-        let sealed = params.seal(&profile).unwrap();
+        let sealed = params.sign(&profile).unwrap();
         let body = contract(sealed.intent());
         assert_eq!(sealed.envelope().payload, body.encode_to_vec());
         assert_eq!(sealed.intent().to_bytes(), body.encode_to_vec());
@@ -111,7 +111,7 @@ fn nodes_verify_sdk_signed_intents_only_with_the_clients_key() {
     let own = SigningKey::ed25519(&[7; 32]).verifying_key();
     let other = SigningKey::ed25519(&[8; 32]).verifying_key();
     for params in sample_params() {
-        let sealed = params.seal(&profile).unwrap();
+        let sealed = params.sign(&profile).unwrap();
         assert_eq!(&Intent::open(sealed.envelope(), &own).unwrap(), sealed.intent());
         assert!(Intent::open(sealed.envelope(), &other).is_err());
     }
@@ -120,7 +120,7 @@ fn nodes_verify_sdk_signed_intents_only_with_the_clients_key() {
 #[test]
 fn request_ids_default_to_random_and_validity_is_within_node_limits() {
     let profile = profile();
-    let seal = |params: RequestParams| -> SignedIntent { params.seal(&profile).unwrap() };
+    let seal = |params: RequestParams| -> SignedIntent { params.sign(&profile).unwrap() };
     let params = RequestParams::sign_message(key("fast"), b"hello".to_vec());
     assert_ne!(seal(params.clone()).request_id(), seal(params.clone()).request_id());
     let id = RequestId([9; 16]);
@@ -143,9 +143,9 @@ fn notes_and_contents_that_nodes_refuse_are_refused_before_they_are_sent() {
     let profile = profile();
     let message = || RequestParams::sign_message(key("fast"), b"hello".to_vec());
     for note in ["x".repeat(257), "two\nlines".into()] {
-        assert!(matches!(message().note(&note).seal(&profile), Err(ClientError::Order { field: "note", .. })));
+        assert!(matches!(message().note(&note).sign(&profile), Err(ClientError::Order { field: "note", .. })));
     }
-    let large = RequestParams::sign_message(key("fast"), vec![0; 64 * 1024]).seal(&profile);
+    let large = RequestParams::sign_message(key("fast"), vec![0; 64 * 1024]).sign(&profile);
     assert!(matches!(large, Err(ClientError::Order { field: "content", .. })));
 }
 
@@ -155,7 +155,7 @@ fn stored_intent_is_byte_identical_and_only_own_intents_are_loaded() {
     files.write("intent.key", &format!("ed25519:{}", "08".repeat(32)), 0o600);
     let other = Profile::load(&files.path()).unwrap();
     for params in sample_params() {
-        let sealed = params.clone().seal(&profile).unwrap();
+        let sealed = params.clone().sign(&profile).unwrap();
         assert_eq!(SignedIntent::from_bytes(&sealed.to_bytes(), &profile).unwrap(), sealed);
         assert!(SignedIntent::from_bytes(&sealed.to_bytes(), &other).is_err());
         assert!(SignedIntent::from_bytes(&sealed.to_bytes()[1..], &profile).is_err());

@@ -77,7 +77,7 @@ fn a_stored_intent_keeps_its_exact_action() {
     let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
     let params =
         |word| RequestParams::exact(ExactAction::new(word, Action::Reveal), name(), Purpose::Tokenize, vec![1]);
-    let stored = params("later").seal(&profile).unwrap().to_bytes();
+    let stored = params("later").sign(&profile).unwrap().to_bytes();
     let sealed = SignedIntent::from_bytes(&stored, &profile).unwrap();
     assert_eq!((sealed.intent().action, sealed.intent().exact_action().as_str()), (Action::Reveal, "later"));
     assert!(params("later").matches_intent(&sealed) && !params("other").is_asked_by(&sealed));

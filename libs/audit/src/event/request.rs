@@ -25,11 +25,11 @@ impl Event {
                 event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id))
             }
             EventBody::ApproverDecided { approval } => {
-                let decision = Approval::read_checked(approval).ok()?;
+                let decision = Approval::read_unverified(approval).ok()?;
                 with_tenant(&decision.tenant, &decision.request_id)
             }
             EventBody::Cancelled { cancellation } => {
-                let cancelled = Cancellation::read_checked(cancellation).ok()?;
+                let cancelled = Cancellation::read_unverified(cancellation).ok()?;
                 with_tenant(&cancelled.tenant, &cancelled.request_id)
             }
             EventBody::KeyActive { certificate } => {
@@ -41,10 +41,10 @@ impl Event {
                 with_tenant(&record.tenant, &record.request_id)
             }
             EventBody::EpochActive { certificate } => {
-                certificate.claimed().and_then(|vote| with_tenant(&vote.record.tenant, &vote.request_id))
+                certificate.unverified_vote().and_then(|vote| with_tenant(&vote.record.tenant, &vote.request_id))
             }
             EventBody::RetirementCertified { certificate } => {
-                let vote = certificate.claimed().ok()?;
+                let vote = certificate.unverified_vote().ok()?;
                 with_tenant(&vote.tenant, &vote.request_id)
             }
             EventBody::SessionFailed { request_id, .. } => request_id.map(|id| (None, id)),

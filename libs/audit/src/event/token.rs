@@ -35,12 +35,12 @@ pub struct TokensUsed {
     pub rows: u32,
     /// How many of them were refused.
     pub refused: u32,
-    /// [`digest_of`] the card tokens that a stream has created.
+    /// [`card_tokens_digest`] the card tokens that a stream has created.
     pub created_digest: Option<Digest>,
 }
 
 /// Hashes card tokens in order, one per line.
-pub fn digest_of<'a>(tokens: impl IntoIterator<Item = &'a CardToken>) -> Digest {
+pub fn card_tokens_digest<'a>(tokens: impl IntoIterator<Item = &'a CardToken>) -> Digest {
     let mut lines = String::new();
     for token in tokens {
         lines.push_str(token.as_str());

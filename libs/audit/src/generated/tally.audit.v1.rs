@@ -8,8 +8,10 @@ pub struct Entry {
     /// The node that wrote the entry.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
+    /// The number of times that the node had started when it wrote the entry.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
+    /// The time of the entry by the node's own clock, in Unix milliseconds.
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
     #[prost(
@@ -22,20 +24,25 @@ pub struct Entry {
 pub mod entry {
     #[derive(Clone, PartialEq, Eq, ::prost::Oneof)]
     pub enum Body {
+        /// The node started.
         #[prost(message, tag = "10")]
         Boot(super::Boot),
+        /// A signed intent was received.
         #[prost(message, tag = "11")]
         IntentReceived(super::IntentReceived),
+        /// This node made a policy decision on an intent.
         #[prost(message, tag = "12")]
         Decided(super::DecidedBody),
         /// This node voted.
         #[prost(message, tag = "13")]
         Voted(::tally_domain::records::SignedMessage),
+        /// This node released its partial signature.
         #[prost(message, tag = "14")]
         Released(super::Released),
         /// A node promised never to release a partial signature for an attempt.
         #[prost(message, tag = "15")]
         Abandoned(::tally_domain::records::SignedMessage),
+        /// The signatures of a request were made and have verified.
         #[prost(message, tag = "16")]
         Completed(super::CompletedBody),
         /// This node's share of a new key is durable, and it has signed the record.
@@ -44,8 +51,10 @@ pub mod entry {
         /// All participants have signed a key's record.
         #[prost(message, tag = "18")]
         KeyActive(::tally_domain::records::KeyCertificate),
+        /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
         #[prost(message, tag = "19")]
         Banned(super::Banned),
+        /// A session ended without a result.
         #[prost(message, tag = "20")]
         SessionFailed(super::SessionFailed),
         /// This node has reserved a name for an HSM key, its own or another node's, and will not assign it to any other
@@ -55,18 +64,25 @@ pub mod entry {
         /// A majority of nodes, including the home node, has agreed on the name of an HSM key.
         #[prost(message, tag = "22")]
         HsmKeyActive(::tally_domain::records::HsmKeyCertificate),
+        /// A new KEK version exists in this node's HSM.
         #[prost(message, tag = "23")]
         KekCreated(super::KekCreatedBody),
+        /// A KEK version changed state.
         #[prost(message, tag = "24")]
         KekChanged(super::KekChangedBody),
+        /// A KEK, token domain or signing key was restored to this machine from a former machine's backup.
         #[prost(message, tag = "115")]
         HsmKeyRestored(super::HsmKeyRestoredBody),
+        /// A KEK has wrapped or unwrapped data, and the result is about to be returned to the client.
         #[prost(message, tag = "25")]
         Wrapped(super::WrappedBody),
+        /// The operator of this node has lifted its ban of a peer for this key.
         #[prost(message, tag = "30")]
         BanLifted(super::BanLifted),
+        /// This new machine has completed state sync, and votes from this entry on.
         #[prost(message, tag = "95")]
         StateSynced(super::StateSynced),
+        /// A chunk of detached content, which was sent alongside an intent.
         #[prost(message, tag = "35")]
         Content(super::Content),
         /// This node or a peer has frozen a key or the cluster. From this entry on, this node uses no affected key.
@@ -96,8 +112,10 @@ pub mod entry {
         /// This node has erased all of its secret material for a destroyed key.
         #[prost(string, tag = "45")]
         KeyErased(::prost::alloc::string::String),
+        /// This node has written its share to its backup directory and has read it back.
         #[prost(message, tag = "110")]
         BackedUp(super::BackedUp),
+        /// This node holds a request until it has enough approvals.
         #[prost(message, tag = "50")]
         ApprovalPending(super::ApprovalPendingBody),
         /// An approval or rejection of a request, verified by this node.
@@ -109,14 +127,17 @@ pub mod entry {
         /// A client reported the outcome of a signature. This node has verified the report.
         #[prost(message, tag = "53")]
         OutcomeReported(::tally_formats::Envelope),
+        /// A policy bundle event.
         #[prost(message, tag = "60")]
         Bundle(super::BundleBody),
         /// A quorum has agreed that the limits have budget for an operation that this node performs alone. The operation
         /// runs after this entry is written.
         #[prost(message, tag = "70")]
         Certified(::tally_domain::records::QuorumCertificate),
+        /// A token domain changed.
         #[prost(message, tag = "71")]
         DomainChanged(super::DomainChangedBody),
+        /// An operation on cards or card tokens was performed, and the result is about to be returned to the client.
         #[prost(message, tag = "72")]
         TokensUsed(super::TokensUsedBody),
         /// The operator of another node accepts this node as it is, after it was restored from an older copy.
@@ -153,10 +174,10 @@ pub struct IntentReceived {
 pub mod intent_received {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Sender {
-        /// The client itself: this node leads.
+        /// The client sent the intent directly, so this node is the request's leader.
         #[prost(string, tag = "3")]
         Client(::prost::alloc::string::String),
-        /// Another node leads.
+        /// This peer forwarded the intent as the request's leader.
         #[prost(string, tag = "4")]
         Peer(::prost::alloc::string::String),
     }
@@ -168,7 +189,7 @@ pub struct Content {
     /// The content's ID.
     #[prost(bytes = "vec", tag = "1")]
     pub id: ::prost::alloc::vec::Vec<u8>,
-    /// The chunk: `CONTENT_CHUNK_BYTES` bytes, or fewer for the last one.
+    /// The chunk: 64 KiB, or less for the last one.
     #[prost(bytes = "vec", tag = "2")]
     pub chunk: ::prost::alloc::vec::Vec<u8>,
 }
@@ -274,7 +295,7 @@ pub struct DecidedBody {
     /// Human-readable summary of the request as this node decoded it.
     #[prost(string, tag = "5")]
     pub summary: ::prost::alloc::string::String,
-    /// Only where a limit applies.
+    /// The usage of each limit bucket that the request is charged to. Empty if no limit applies.
     #[prost(message, repeated, tag = "8")]
     pub limits: ::prost::alloc::vec::Vec<BucketSnapshotBody>,
     #[prost(oneof = "decided_body::Decision", tags = "6, 7")]
@@ -284,8 +305,10 @@ pub struct DecidedBody {
 pub mod decided_body {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Decision {
+        /// A policy rule permits the request.
         #[prost(message, tag = "6")]
         Permitted(super::Permitted),
+        /// The policy denies the request, or the node refuses it for another reason.
         #[prost(message, tag = "7")]
         Refused(super::Refused),
     }
@@ -302,27 +325,27 @@ pub struct BucketSnapshotBody {
     /// The bucket's total budget.
     #[prost(bytes = "vec", tag = "3")]
     pub max: ::prost::alloc::vec::Vec<u8>,
-    /// The window.
+    /// The length of the limit's time window, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub window_ms: u64,
     /// The request's charge.
     #[prost(bytes = "vec", tag = "5")]
     pub amount: ::prost::alloc::vec::Vec<u8>,
-    /// The charges of other requests.
+    /// The part of the budget that other requests have used.
     #[prost(bytes = "vec", tag = "6")]
     pub used: ::prost::alloc::vec::Vec<u8>,
-    /// Set only if the remaining budget was insufficient.
+    /// The time at which the bucket would have enough budget. Set only if the remaining budget was insufficient.
     #[prost(uint64, optional, tag = "7")]
     pub available_at_ms: ::core::option::Option<u64>,
 }
-/// A rule permits it.
+/// A policy rule permits the request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Permitted {
     /// Id of the rule.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
 }
-/// Denied, or not a request that can be decided.
+/// The policy denies the request, or the node refuses it for another reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
     /// A `tally_domain::Reason` code.
@@ -331,41 +354,56 @@ pub struct Refused {
     /// The deciding rule or the nearest miss. Empty if no rule was evaluated.
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
-    /// The first condition of it that failed; empty where there is none.
+    /// The first condition of that rule that failed. Empty if there is none.
     #[prost(string, tag = "3")]
     pub condition: ::prost::alloc::string::String,
 }
 /// The signatures of a request were made and have verified.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct CompletedBody {
+    /// The tenant of the request.
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
+    /// The request ID: 16 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the client's intent: SHA-256 of its DSSE pre-authentication encoding.
     #[prost(bytes = "vec", tag = "3")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    /// The name of the key that the request is for.
     #[prost(string, tag = "4")]
     pub key: ::prost::alloc::string::String,
+    /// The derivation path of the child key that made the first signature. Empty for the key itself.
     #[prost(uint32, repeated, tag = "5")]
     pub path: ::prost::alloc::vec::Vec<u32>,
+    /// The first signature, encoded as in `SignatureBody`.
     #[prost(bytes = "vec", tag = "6")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
+    /// The public key that verifies the first signature.
     #[prost(bytes = "vec", tag = "7")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
+    /// The digest or message that the first signature covers.
     #[prost(bytes = "vec", tag = "8")]
     pub to_sign: ::prost::alloc::vec::Vec<u8>,
+    /// The second and later signatures, in the order of the request.
     #[prost(message, repeated, tag = "9")]
     pub additional: ::prost::alloc::vec::Vec<SignatureBody>,
 }
 /// One signature of a completed request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignatureBody {
+    /// The derivation path of the child key that signed. Empty for the key itself.
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
+    /// ECDSA: r and s in 64 bytes, with low s. Ed25519 and BIP-340: 64 bytes. RSA-PSS: 384 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
+    /// The public key that verifies the signature: 33 compressed bytes for threshold ECDSA, 32 bytes for threshold Ed25519
+    /// and Taproot, or a SubjectPublicKeyInfo for an HSM key.
     #[prost(bytes = "vec", tag = "3")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
+    /// The message for Ed25519, and otherwise the 32-byte digest. For a Taproot output with scripts, their Merkle root
+    /// follows the digest.
     #[prost(bytes = "vec", tag = "4")]
     pub to_sign: ::prost::alloc::vec::Vec<u8>,
 }
@@ -387,7 +425,7 @@ pub struct ApprovalPendingBody {
     /// Digest of the summary that this node shows; an approval must sign it.
     #[prost(bytes = "vec", tag = "5")]
     pub summary_digest: ::prost::alloc::vec::Vec<u8>,
-    /// The node that the client asked.
+    /// The node that received the request from the client. It leads the request once it is approved.
     #[prost(string, tag = "6")]
     pub owner: ::prost::alloc::string::String,
     /// When the intent expires.
@@ -407,6 +445,7 @@ pub mod bundle_body {
         /// The node begins with this signed bundle, which its configuration pins.
         #[prost(bytes, tag = "1")]
         Pinned(::prost::alloc::vec::Vec<u8>),
+        /// The node has seen a proposed bundle, which starts its time lock.
         #[prost(message, tag = "2")]
         Seen(super::Seen),
         /// This node has voted on the successor of the active bundle.
@@ -415,11 +454,13 @@ pub mod bundle_body {
         /// A node, this or another, has vetoed a bundle.
         #[prost(message, tag = "4")]
         Vetoed(::tally_domain::records::SignedMessage),
+        /// A quorum has voted for a bundle.
         #[prost(message, tag = "5")]
         Activated(super::Activated),
         /// Evidence that the admins have signed two different bundles with the same version number.
         #[prost(bytes, tag = "6")]
         Forked(::prost::alloc::vec::Vec<u8>),
+        /// The next bundle removes a node's machine from the roster.
         #[prost(message, tag = "7")]
         MachineLeft(super::MachineLeft),
     }
@@ -487,14 +528,14 @@ pub struct KekCreatedBody {
     /// ID of the version's key in the HSM.
     #[prost(bytes = "vec", tag = "4")]
     pub id: ::prost::alloc::vec::Vec<u8>,
-    /// Its check value.
+    /// The key check value, which shows whether two HSMs hold the same key.
     #[prost(bytes = "vec", tag = "5")]
     pub check_value: ::prost::alloc::vec::Vec<u8>,
 }
 /// A KEK version changed state.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KekChangedBody {
-    /// The request; `None` for a destruction that has become due.
+    /// The request that caused the change. Unset for a destruction that has become due.
     #[prost(message, optional, tag = "1")]
     pub cause: ::core::option::Option<CausingRequestBody>,
     /// The KEK.
@@ -503,10 +544,11 @@ pub struct KekChangedBody {
     /// The version number.
     #[prost(uint32, tag = "3")]
     pub number: u32,
-    /// The change.
+    /// One of `disabled`, `enabled`, `destruction-scheduled`, `destruction-cancelled`, `destroying`, `destroyed` and
+    /// `replicated`.
     #[prost(string, tag = "4")]
     pub event: ::prost::alloc::string::String,
-    /// Only where a destruction was scheduled.
+    /// The earliest time of the destruction. Set only for `destruction-scheduled`.
     #[prost(uint64, optional, tag = "5")]
     pub destroy_at_ms: ::core::option::Option<u64>,
 }
@@ -538,20 +580,20 @@ pub struct HsmKeyRestoredBody {
     /// The key.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// Digest of its file.
+    /// The digest of the key's backup file.
     #[prost(bytes = "vec", tag = "2")]
     pub file: ::prost::alloc::vec::Vec<u8>,
-    /// Without counts of wraps.
+    /// The versions of a KEK, each with `wraps` set to 0. Empty for other keys.
     #[prost(message, repeated, tag = "3")]
     pub versions: ::prost::alloc::vec::Vec<::tally_domain::records::VersionImage>,
 }
 /// A token domain changed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DomainChangedBody {
-    /// The request; `None` for background work that an earlier request has caused.
+    /// The request that caused the change. Unset for background work that an earlier request has caused.
     #[prost(message, optional, tag = "1")]
     pub cause: ::core::option::Option<CausingRequestBody>,
-    /// The domain.
+    /// The token domain.
     #[prost(string, tag = "2")]
     pub domain: ::prost::alloc::string::String,
     /// The change, in words.
@@ -567,7 +609,7 @@ pub struct TokensUsedBody {
     /// The intent's action.
     #[prost(uint32, tag = "2")]
     pub action: u32,
-    /// The domain.
+    /// The token domain.
     #[prost(string, tag = "3")]
     pub domain: ::prost::alloc::string::String,
     /// The purpose that the client has stated.
@@ -585,7 +627,7 @@ pub struct TokensUsedBody {
     /// How many of them were refused.
     #[prost(uint32, tag = "8")]
     pub refused: u32,
-    /// `digest_of` the card tokens that a stream has created.
+    /// SHA-256 of the card tokens that a stream has created, in order, each followed by a newline.
     #[prost(bytes = "vec", optional, tag = "9")]
     pub created_digest: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }

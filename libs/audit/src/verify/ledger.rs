@@ -155,16 +155,16 @@ impl Ledger {
         let checked = match fact {
             Fact::Vote { voter, body } => {
                 self.voted.entry(voter.clone()).or_default().add(body, &position);
-                self.vote(voter, body)
+                self.check_single_vote(voter, body)
             }
             Fact::Certificate { body } => {
                 self.certified.add(body, &position);
-                if let Err(problem) = self.certified_digest(body, &position) {
+                if let Err(problem) = self.check_single_digest(body, &position) {
                     self.add_finding(&position, problem);
                 }
-                self.nonce(body)
+                self.check_nonce_unique(body)
             }
-            Fact::Release { by, body, partial } => self.release(by, body, *partial),
+            Fact::Release { by, body, partial } => self.check_single_partial(by, body, *partial),
             Fact::Abandonment { by, request, attempt } => {
                 self.record_outcome(by, request, *attempt, AttemptOutcome::Abandoned)
             }
@@ -176,14 +176,14 @@ impl Ledger {
                     completion: Rc::clone(completion),
                     method: *method,
                 });
-                if let Err(problem) = self.nonce_point(request, completion, *method) {
+                if let Err(problem) = self.check_nonce_point_unique(request, completion, *method) {
                     self.add_finding(&position, problem);
                 }
-                self.completion(request, completion, &position)
+                self.check_single_result(request, completion, &position)
             }
-            Fact::Key { record } => self.key(record, &position),
-            Fact::Name { voter, record } => self.name(voter, record),
-            Fact::HsmKey { record } => self.hsm_key(record, &position),
+            Fact::Key { record } => self.check_single_key_record(record, &position),
+            Fact::Name { voter, record } => self.check_name_assigned_once(voter, record),
+            Fact::HsmKey { record } => self.check_single_hsm_key(record, &position),
             Fact::KekUse { kek, first } => {
                 self.kek_uses.push((position.clone(), kek.clone(), *first));
                 Ok(())
@@ -247,12 +247,12 @@ impl Ledger {
 
     /// Checks that a signer casts only one vote per attempt. Voters outside S are exempt, because they guard only
     /// limits.
-    fn vote(&mut self, voter: &Machine, body: &Rc<VoteBody>) -> Result<(), Problem> {
+    fn check_single_vote(&mut self, voter: &Machine, body: &Rc<VoteBody>) -> Result<(), Problem> {
         if !body.signers.contains(&voter.node) {
             return Ok(());
         }
-        let object = (voter.clone(), (body.tenant.clone(), body.request_id), body.attempt);
-        let first = self.votes.entry(object).or_insert_with(|| Rc::clone(body));
+        let vote_key = (voter.clone(), (body.tenant.clone(), body.request_id), body.attempt);
+        let first = self.votes.entry(vote_key).or_insert_with(|| Rc::clone(body));
         if *first == *body {
             return Ok(());
         }
@@ -260,7 +260,7 @@ impl Ledger {
     }
 
     /// Checks that all attempts of a request certify the same digest.
-    fn certified_digest(&mut self, body: &Rc<VoteBody>, position: &EntryPosition) -> Result<(), Problem> {
+    fn check_single_digest(&mut self, body: &Rc<VoteBody>, position: &EntryPosition) -> Result<(), Problem> {
         let request = (body.tenant.clone(), body.request_id);
         let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), position.clone()));
         if (first.digest, first.intent_digest) == (body.digest, body.intent_digest) {
@@ -270,7 +270,7 @@ impl Ledger {
     }
 
     /// Checks that a nonce appears in only one certificate (S-3.4).
-    fn nonce(&mut self, body: &Rc<VoteBody>) -> Result<(), Problem> {
+    fn check_nonce_unique(&mut self, body: &Rc<VoteBody>) -> Result<(), Problem> {
         let first = self.nonces.entry(body.nonce_binding).or_insert_with(|| Rc::clone(body));
         if *first == *body {
             return Ok(());
@@ -279,7 +279,7 @@ impl Ledger {
     }
 
     /// Checks that a nonce yields only one partial signature (S-3.3), and an abandoned attempt none.
-    fn release(&mut self, by: &Machine, body: &VoteBody, partial: Digest) -> Result<(), Problem> {
+    fn check_single_partial(&mut self, by: &Machine, body: &VoteBody, partial: Digest) -> Result<(), Problem> {
         if *self.partials.entry((by.clone(), body.nonce_binding)).or_insert(partial) != partial {
             return Err(Problem::TwoPartials { request: body.request_id });
         }
@@ -302,7 +302,12 @@ impl Ledger {
     /// Checks that a nonce point appears in only one signature, because two equations with one nonce reveal the key. An
     /// HSM may sign the same data twice with the same nonce (RFC 8032 requires this for Ed25519). That is safe, because
     /// the identical signatures form a single equation.
-    fn nonce_point(&mut self, request: &Request, c: &Rc<Completion>, method: SigningMethod) -> Result<(), Problem> {
+    fn check_nonce_point_unique(
+        &mut self,
+        request: &Request,
+        c: &Rc<Completion>,
+        method: SigningMethod,
+    ) -> Result<(), Problem> {
         for logged in &c.signatures {
             let point = logged.signature.iter().take(32).copied().collect();
             let equation = Digest::of(&[logged.signature.as_slice(), &logged.to_sign].concat());
@@ -316,7 +321,12 @@ impl Ledger {
     }
 
     /// Checks that a request has only one result.
-    fn completion(&mut self, request: &Request, c: &Rc<Completion>, position: &EntryPosition) -> Result<(), Problem> {
+    fn check_single_result(
+        &mut self,
+        request: &Request,
+        c: &Rc<Completion>,
+        position: &EntryPosition,
+    ) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), position.clone()));
         // A wrong path is a finding of its own.
         let same = |(a, b): (&LoggedSignature, &LoggedSignature)| {
@@ -329,13 +339,13 @@ impl Ledger {
     }
 
     /// Checks that a name has only one key, and each epoch only one record.
-    fn key(&mut self, record: &Rc<KeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
+    fn check_single_key_record(&mut self, record: &Rc<KeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
         let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         if first.identity() != record.identity() {
             return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
         }
-        let of_epoch = self.epochs.entry((record.name.clone(), record.epoch));
-        let (first, at) = of_epoch.or_insert_with(|| (Rc::clone(record), position.clone()));
+        let epoch_entry = self.epochs.entry((record.name.clone(), record.epoch));
+        let (first, at) = epoch_entry.or_insert_with(|| (Rc::clone(record), position.clone()));
         if first != record {
             return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
         }
@@ -346,7 +356,7 @@ impl Ledger {
     }
 
     /// Checks that a node never assigns one name to two keys.
-    fn name(&mut self, voter: &Machine, record: &Rc<HsmKeyRecord>) -> Result<(), Problem> {
+    fn check_name_assigned_once(&mut self, voter: &Machine, record: &Rc<HsmKeyRecord>) -> Result<(), Problem> {
         let first = self.names.entry((voter.clone(), record.name.clone())).or_insert_with(|| Rc::clone(record));
         if *first == *record {
             return Ok(());
@@ -354,7 +364,7 @@ impl Ledger {
         Err(Problem::NameAssignedTwice { voter: voter.node.clone(), key: record.name.clone() })
     }
 
-    fn hsm_key(&mut self, record: &Rc<HsmKeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
+    fn check_single_hsm_key(&mut self, record: &Rc<HsmKeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
         let first = self.hsm_keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         let other = match self.keys.get(&record.name) {
             Some((_, at)) => at,

@@ -22,12 +22,12 @@ pub(super) struct Machine {
 
 impl Machine {
     /// The machine that has this name in a roster.
-    pub(super) fn of(roster: &Roster, node: &NodeName) -> Self {
+    pub(super) fn in_roster(roster: &Roster, node: &NodeName) -> Self {
         Self { node: node.clone(), identity: roster.node(node).map(|member| member.identity.to_string()) }
     }
 
     pub(super) fn is_in(&self, roster: &Roster) -> bool {
-        *self == Self::of(roster, &self.node)
+        *self == Self::in_roster(roster, &self.node)
     }
 }
 
@@ -52,9 +52,10 @@ fn activated<'w>(walks: &'w [Walk<'_>]) -> impl Iterator<Item = &'w Digest> {
 /// Determines whether every signature must have its certificate in these logs. A signature needs at least two signers,
 /// so one former signer's log may be missing or end early.
 pub(super) fn scope(last: &Roster, walks: &[Walk<'_>]) -> Scope {
-    let signers = |roster: &Roster| roster.signers().map(|n| Machine::of(roster, &n.name)).collect::<BTreeSet<_>>();
+    let signers =
+        |roster: &Roster| roster.signers().map(|n| Machine::in_roster(roster, &n.name)).collect::<BTreeSet<_>>();
     let is_complete = |machine: &Machine| {
-        let seen = walks.iter().flat_map(|walk| &walk.bundles.left).filter(|seen| seen.machine == *machine);
+        let seen = walks.iter().flat_map(|walk| &walk.bundles.former_machines).filter(|seen| seen.machine == *machine);
         let size = seen.map(|seen| seen.size).max().unwrap_or(0);
         walks.iter().any(|walk| walk.machine == *machine && walk.report.entries >= size)
     };
@@ -75,7 +76,7 @@ pub(super) fn check(trusted: TrustedInputs<'_>, walks: &[Walk<'_>]) -> (Vec<Find
             findings.push(Finding { node: node.clone(), entry_index: None, problem });
         }
         for LastSeen { entry_index: entry, machine, size, root } in
-            walk.bundles.left.iter().filter(|seen| seen.size > 0)
+            walk.bundles.former_machines.iter().filter(|seen| seen.size > 0)
         {
             let entries = walks.iter().find(|old| old.machine == *machine).map_or(&[][..], |old| old.entries);
             let Some(seen) = usize::try_from(*size).ok().and_then(|size| entries.get(..size)) else {

@@ -60,7 +60,7 @@ type Attempts = BTreeMap<Attempt, Vec<Machine>>;
 
 /// The log of each machine, and the findings and warnings collected so far.
 struct OmissionCheck<'a> {
-    own: BTreeMap<&'a Machine, OwnLog<'a>>,
+    own_logs: BTreeMap<&'a Machine, OwnLog<'a>>,
     /// The latest end time of any log.
     latest: UnixMillis,
     findings: Vec<Finding>,
@@ -70,7 +70,7 @@ struct OmissionCheck<'a> {
 /// Checks every given log against all the others.
 pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warning>) {
     let mut checker = OmissionCheck {
-        own: walks.iter().map(|walk| (&walk.machine, own(walk))).collect(),
+        own_logs: walks.iter().map(|walk| (&walk.machine, own_log(walk))).collect(),
         latest: walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0)),
         findings: Vec::new(),
         warnings: Vec::new(),
@@ -83,17 +83,17 @@ pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warn
     (checker.findings, checker.warnings)
 }
 
-fn own<'a>(walk: &'a Walk<'_>) -> OwnLog<'a> {
+fn own_log<'a>(walk: &'a Walk<'_>) -> OwnLog<'a> {
     let ends_at = (walk.report.entries > 0).then_some(walk.time);
-    let mut own = OwnLog { walk, ends_at, votes: BTreeSet::new(), releases: BTreeSet::new() };
+    let mut own_log = OwnLog { walk, ends_at, votes: BTreeSet::new(), releases: BTreeSet::new() };
     for seen in &walk.facts {
         match &seen.fact {
-            Fact::Vote { voter, body } if *voter == walk.machine => drop(own.votes.insert(attempt_key(body))),
-            Fact::Release { body, .. } => drop(own.releases.insert(attempt_key(body))),
+            Fact::Vote { voter, body } if *voter == walk.machine => drop(own_log.votes.insert(attempt_key(body))),
+            Fact::Release { body, .. } => drop(own_log.releases.insert(attempt_key(body))),
             _ => {}
         }
     }
-    own
+    own_log
 }
 
 fn attempt_key(body: &VoteBody) -> AttemptKey {
@@ -137,7 +137,7 @@ impl<'a> OmissionCheck<'a> {
                 _ => continue,
             };
             for voter in voters {
-                if self.own.get(&voter).is_some_and(|own| !own.votes.contains(&attempt_key(body))) {
+                if self.own_logs.get(&voter).is_some_and(|own_log| !own_log.votes.contains(&attempt_key(body))) {
                     record_earliest(&mut first, (voter, attempt_key(body)), evidence.clone());
                 }
             }
@@ -162,18 +162,21 @@ impl<'a> OmissionCheck<'a> {
             }
         }
         for (request, evidence) in signed {
-            let of_request = attempts.remove(&request).unwrap_or_default();
-            let lacking = of_request.into_iter().map(|(attempt, signers)| {
+            let request_attempts = attempts.remove(&request).unwrap_or_default();
+            let lacking = request_attempts.into_iter().map(|(attempt, signers)| {
                 let key = (request.clone(), attempt);
-                let lacks = |own: &OwnLog| !own.releases.contains(&key);
-                let without: Vec<_> = signers.into_iter().filter(|s| self.own.get(s).is_none_or(lacks)).collect();
-                (without, key)
+                let lacks = |own_log: &OwnLog| !own_log.releases.contains(&key);
+                let missing_signers: Vec<_> =
+                    signers.into_iter().filter(|s| self.own_logs.get(s).is_none_or(lacks)).collect();
+                (missing_signers, key)
             });
             // If no attempt is complete, assume that the one with the fewest missing releases produced the signature.
-            let Some((without, key)) = lacking.min_by_key(|(without, _)| without.len()) else { continue };
-            for signer in &without {
+            let Some((missing_signers, key)) = lacking.min_by_key(|(missing_signers, _)| missing_signers.len()) else {
+                continue;
+            };
+            for signer in &missing_signers {
                 // A log that lacks the vote too has its finding already.
-                if self.own.get(signer).is_some_and(|own| own.votes.contains(&key)) {
+                if self.own_logs.get(signer).is_some_and(|own_log| own_log.votes.contains(&key)) {
                     self.classify(signer, key.clone(), &evidence, Omitted::Release);
                 }
             }
@@ -188,13 +191,13 @@ impl<'a> OmissionCheck<'a> {
         evidence: &Evidence<'_>,
         omitted: Omitted,
     ) {
-        let (node, own) = (&machine.node, self.own.get(machine));
-        if own.is_some_and(|own| own.walk.restores.was_lost(evidence.time)) {
+        let (node, own_log) = (&machine.node, self.own_logs.get(machine));
+        if own_log.is_some_and(|own_log| own_log.walk.restores.was_lost(evidence.time)) {
             let kind = WarningKind::LostInRestore { node: node.clone(), request, attempt };
             self.warnings.push(Warning { node: evidence.node.clone(), entry_index: evidence.entry_index, kind });
             return;
         }
-        let ends_at = own.and_then(|own| own.ends_at);
+        let ends_at = own_log.and_then(|own_log| own_log.ends_at);
         // A node logs its start before it votes, so a log without entries must have been emptied.
         let continues = ends_at.is_none_or(|ends_at| ends_at > evidence.time.plus(CLOCK_SLACK_MS));
         let evidence_at = evidence.entry_ref();
@@ -204,7 +207,7 @@ impl<'a> OmissionCheck<'a> {
                 Problem::ReleaseRemoved { signer: node.clone(), request, attempt, evidence_at }
             }
             // No later export can exist for a former machine.
-            _ if own.is_some_and(|own| own.walk.report.former) => return,
+            _ if own_log.is_some_and(|own_log| own_log.walk.report.former) => return,
             _ if self.latest > evidence.time.plus(EXPORT_SLACK_MS) => {
                 Problem::EndsEarly { node: node.clone(), request, attempt, evidence_at }
             }

@@ -18,7 +18,7 @@ pub(super) fn check(walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
     let latest = walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0));
     let mut first: BTreeMap<(&Machine, Digest), (&NodeName, &PeerMessage)> = BTreeMap::new();
     for walk in walks {
-        for message in &walk.freezes.others {
+        for message in &walk.freezes.peer_messages {
             let earliest = first.entry((&message.by, message.digest)).or_insert((&walk.report.node, message));
             if message.time < earliest.1.time {
                 *earliest = (&walk.report.node, message);
@@ -27,19 +27,22 @@ pub(super) fn check(walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
     }
     let (mut findings, mut warnings) = (Vec::new(), Vec::new());
     for ((by, digest), (node, message)) in first {
-        let Some(own) = logs.get(by).filter(|own| !own.freezes.own.contains(&digest)) else { continue };
+        let Some(signer_log) = logs.get(by).filter(|signer_log| !signer_log.freezes.own_messages.contains(&digest))
+        else {
+            continue;
+        };
         let by = &by.node;
-        if own.restores.was_lost(message.time) {
+        if signer_log.restores.was_lost(message.time) {
             let kind = WarningKind::MessageLostInRestore { node: by.clone() };
             warnings.push(Warning { node: node.clone(), entry_index: message.entry_index, kind });
             continue;
         }
         let evidence_at = EntryRef { node: node.clone(), entry_index: message.entry_index };
         // A node logs its start first, so a log without entries must have been emptied.
-        let continues = own.report.entries == 0 || own.time > message.time.plus(CLOCK_SLACK_MS);
+        let continues = signer_log.report.entries == 0 || signer_log.time > message.time.plus(CLOCK_SLACK_MS);
         let problem = if continues {
             FreezeProblem::MessageRemoved { by: by.clone(), evidence_at }
-        } else if own.report.former {
+        } else if signer_log.report.former {
             // No later export can exist for a former machine.
             continue;
         } else if latest > message.time.plus(EXPORT_SLACK_MS) {

@@ -42,17 +42,17 @@ use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, Requ
 /// Tolerance for out-of-order timestamps. An entry is timestamped when its write batch is built, but ordered by when
 /// the batch became durable, so concurrent batches may appear in either order. A disk write takes less than this, or
 /// the node reports its disk as unavailable.
-const DISORDER_MS: u64 = 1_000;
+const TIMESTAMP_REORDER_MS: u64 = 1_000;
 
 /// The check of one log by itself.
 pub(super) struct Walk<'a> {
     roster: &'a Roster,
     rules: &'a [&'a dyn BundleRules],
-    approvals: approvals::Trace,
+    approvals: approvals::ApprovalHistory,
     signed_bundles: &'a Bundles,
     /// The machine that wrote the log, and whether it joined after the first bundle.
     pub(super) machine: Machine,
-    joined: bool,
+    joined_later: bool,
     pub(super) entries: &'a [Vec<u8>],
     /// The log's contents.
     pub(super) report: Report,
@@ -63,10 +63,10 @@ pub(super) struct Walk<'a> {
     /// Time of the last entry that was read.
     pub(super) time: UnixMillis,
     /// The log's freezes and bundles.
-    pub(super) freezes: freezes::Trace,
-    pub(super) bundles: bundles::Trace,
+    pub(super) freezes: freezes::FreezeHistory,
+    pub(super) bundles: bundles::BundleHistory,
     /// The log's restores from older copies.
-    pub(super) restores: restores::Trace,
+    pub(super) restores: restores::RestoreHistory,
     entry_index: u64,
     incarnation: Option<Incarnation>,
     intents: BTreeMap<Digest, Result<Intent, Problem>>,
@@ -75,7 +75,7 @@ pub(super) struct Walk<'a> {
     permits: BTreeSet<(Request, Digest, Digest)>,
     votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
     /// The certified digest of each request that this node performs alone as a home node, under a limit.
-    cleared: BTreeMap<Request, Digest>,
+    certified_home_tasks: BTreeMap<Request, Digest>,
     /// The number of signatures of each completed request.
     signatures: BTreeMap<Request, u64>,
     keys: BTreeSet<KeyName>,
@@ -116,29 +116,29 @@ impl<'a> Walk<'a> {
             warnings: Vec::new(),
         };
         let roster = rosters::first(trusted, entries);
-        let machine = Machine::of(roster, node);
+        let machine = Machine::in_roster(roster, node);
         let mut walk = Self {
             roster,
-            joined: !machine.is_in(trusted.roster),
+            joined_later: !machine.is_in(trusted.roster),
             machine,
             entries,
             rules: trusted.rules,
-            approvals: approvals::Trace::default(),
+            approvals: approvals::ApprovalHistory::default(),
             signed_bundles: trusted.bundles,
             report,
             findings: Vec::new(),
             facts: Vec::new(),
             time: UnixMillis(0),
-            freezes: freezes::Trace::default(),
-            bundles: bundles::Trace::default(),
-            restores: restores::Trace::default(),
+            freezes: freezes::FreezeHistory::default(),
+            bundles: bundles::BundleHistory::default(),
+            restores: restores::RestoreHistory::default(),
             entry_index: 0,
             incarnation: None,
             intents: BTreeMap::new(),
             contents: contents::Contents::default(),
             permits: BTreeSet::new(),
             votes: BTreeMap::new(),
-            cleared: BTreeMap::new(),
+            certified_home_tasks: BTreeMap::new(),
             signatures: BTreeMap::new(),
             keys: BTreeSet::new(),
             records: BTreeMap::new(),
@@ -203,7 +203,7 @@ impl<'a> Walk<'a> {
             self.boot(boot_cert, &event);
         } else if self.incarnation != Some(event.incarnation) {
             self.add_finding(Problem::NotBooted { claimed: event.incarnation });
-        } else if event.time.plus(DISORDER_MS) < self.time {
+        } else if event.time.plus(TIMESTAMP_REORDER_MS) < self.time {
             self.warn(WarningKind::ClockWentBack { ms: self.time.0 - event.time.0 });
         }
         self.time = event.time;
@@ -384,20 +384,20 @@ impl<'a> Walk<'a> {
             return Err(Problem::NotASigner);
         }
         for voter in certificate.voters(roster) {
-            self.add_fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
+            self.add_fact(Fact::Vote { voter: Machine::in_roster(roster, &voter), body: Rc::clone(&body) });
         }
         self.add_fact(Fact::Certificate { body: Rc::clone(&body) });
         self.add_fact(Fact::Release { by: self.machine.clone(), body: Rc::clone(&body), partial });
         self.check_not_cancelled(&request)?;
         match self.votes.get(&(request, attempt)) {
-            Some(own) if **own == *body => self.check_intent_not_frozen(body.intent_digest),
+            Some(own_vote) if **own_vote == *body => self.check_intent_not_frozen(body.intent_digest),
             _ => Err(Problem::ReleaseWithoutVote { request: request_id }),
         }
     }
 
     fn abandoned(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, abandonment) = Abandonment::verify(message, self.roster).map_err(Problem::Abandonment)?;
-        let by = Machine::of(self.roster, &by);
+        let by = Machine::in_roster(self.roster, &by);
         self.add_fact(Fact::Abandonment {
             by,
             request: (abandonment.tenant, abandonment.request_id),

@@ -63,7 +63,7 @@ fn checkpoints_verify_only_with_the_identity_key() {
     let name = checkpoint::origin(&cluster, &node);
     assert_eq!(name, "tally/prod/node/node-1");
     for key in [SigningKey::ed25519(&[4; 32]), SigningKey::p256(&[5; 32]).unwrap()] {
-        let c = Checkpoint::of(&cluster, &node, &Frontier::new());
+        let c = Checkpoint::from_frontier(&cluster, &node, &Frontier::new());
         let signed = c.with_signature(&name, &key.verifying_key(), &key.sign(&c.unsigned_note()));
         assert_eq!(Checkpoint::verify(&signed, &name, &name, &key.verifying_key()).unwrap(), c);
         let other = SigningKey::ed25519(&[6; 32]).verifying_key();

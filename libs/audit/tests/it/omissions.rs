@@ -95,8 +95,12 @@ fn s_5_1_log_that_was_truncated_and_then_continued_is_detected() {
 /// Node 1's operator accepts a node, of which node 1 had seen the first start.
 fn acceptance(w: &World, of: usize) -> EventBody {
     let cert = BootCert::verify(&w.boots[of].1, &w.roster).unwrap();
-    let accepted =
-        Acceptance { node: node_name(of), entries_seen: 11, starts: vec![Start::of(&cert)], at: UnixMillis(310_000) };
+    let accepted = Acceptance {
+        node: node_name(of),
+        entries_seen: 11,
+        starts: vec![Start::from_boot_cert(&cert)],
+        at: UnixMillis(310_000),
+    };
     EventBody::RestoreAccepted { message: accepted.sign(&w.boots[0].0, &w.boots[0].1) }
 }
 

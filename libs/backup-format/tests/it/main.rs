@@ -35,7 +35,7 @@ fn unlocked(key: &RecoveryKey, share_texts: &[&String]) -> Result<Digest, Recove
 fn backup() -> Backup {
     let (cluster, node, key) = ("c".parse().unwrap(), "n".parse().unwrap(), KEYS[0].public());
     let draft = Draft {
-        label: Label { kind: Kind::Kek, cluster, node, name: "../k".into(), version: 2, id: Digest([1; 32]) },
+        label: Label { kind: BackupKind::Kek, cluster, node, name: "../k".into(), version: 2, id: Digest([1; 32]) },
         fields: [("a".into(), "b: c".into()), ("empty".into(), String::new())].into(),
         wrapped: vec![key.encrypt(b"wrapped").unwrap()],
         secret: SecretBytes::new(b"secret".to_vec()),

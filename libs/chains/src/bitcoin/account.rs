@@ -24,7 +24,7 @@ pub enum AddressType {
 
 impl AddressType {
     /// Returns the address types that a key of this scheme can spend.
-    pub fn of(scheme: Scheme) -> &'static [Self] {
+    pub fn for_scheme(scheme: Scheme) -> &'static [Self] {
         match scheme {
             Scheme::EcdsaSecp256k1 => &[Self::P2wpkh, Self::P2shP2wpkh, Self::P2pkh],
             Scheme::Taproot => &[Self::P2tr],
@@ -150,7 +150,9 @@ impl Account {
         self.format_descriptor(kind, &self.with_origin(), branch)
     }
 
-    /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key was not really derived along that path. This is harmless, because nodes skip hardened steps in a PSBT's key paths.
+    /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key
+    /// was not really derived along that path. This is harmless, because nodes skip hardened steps in a PSBT's key
+    /// paths.
     pub fn descriptor_with_standard_origin(&self, kind: AddressType) -> String {
         let purpose = match kind {
             AddressType::P2pkh => 44,

@@ -37,10 +37,11 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
     if records.iter().map(Vec::len).sum::<usize>() != produced.len() {
         return Err(ChainError::StraySignature);
     }
-    let closed =
+    let unmodifiable_flags =
         psbt.global.get(global::TX_MODIFIABLE).map(|flags| flags.iter().map(|bits| bits & !MODIFIABLE).collect());
-    let closed: Vec<Record> = closed.map(|flags| (vec![global::TX_MODIFIABLE], flags)).into_iter().collect();
-    let payload = psbt.write(&closed, &records);
+    let unmodifiable_flags: Vec<Record> =
+        unmodifiable_flags.map(|flags| (vec![global::TX_MODIFIABLE], flags)).into_iter().collect();
+    let payload = psbt.write(&unmodifiable_flags, &records);
     Ok(match is_final {
         true => Assembled { payload, transaction: serialize(&tx), transaction_id: tx.compute_txid().to_string() },
         false => Assembled { payload, ..Assembled::default() },

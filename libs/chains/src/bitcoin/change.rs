@@ -15,7 +15,8 @@ use bitcoin::Script;
 use bitcoin::bip32::Xpub;
 use tally_domain::DerivationPath;
 
-/// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's path.
+/// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's
+/// path.
 pub(super) struct OwnedInput<'c, 'a> {
     pub(super) coin: &'c Coin<'a>,
     pub(super) path: DerivationPath,
@@ -33,11 +34,15 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
     pub(super) fn new(keys: Keys<'w>, inputs: &'c [OwnedInput<'c, 'a>], global: &Map<'_>) -> Self {
         // Some wallets write the version bytes of SLIP-132, which say nothing about the keys.
         let read = |(key, _): (&[u8], _)| Xpub::decode(&[&[0x04, 0x88, 0xb2, 0x1e], key.get(4..)?].concat()).ok();
-        Self { keys, inputs, xpubs: global.each(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect() }
+        Self {
+            keys,
+            inputs,
+            xpubs: global.records_of_type(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect(),
+        }
     }
 
     /// Returns the derivation path of a change output, or `None` if the output is a payment.
-    pub(super) fn path_of(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
+    pub(super) fn change_path(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
         let is_same = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
         // All inputs come from this same address, so returning funds to it adds no risk.
         if self.inputs.iter().all(is_same) {
@@ -46,24 +51,26 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         if let Some(OwnedInput { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
             self.inputs.iter().find(|input| is_same(input))
         {
-            return self.single(path, *kind, true);
+            return self.single_key_change_path(path, *kind, true);
         }
-        let (mut ours, mut is_claimed) = (Vec::new(), false);
+        let (mut ours, mut is_marked_as_ours) = (Vec::new(), false);
         for hint in hints(map, output::BIP32_DERIVATION, output::TAP_BIP32_DERIVATION) {
             let found = self.keys.find(&hint)?;
-            is_claimed |= found.is_some() || self.keys.is_claimed(&hint)?;
+            is_marked_as_ours |= found.is_some() || self.keys.has_our_fingerprint(&hint)?;
             ours.extend(found);
         }
-        let types = AddressType::of(self.keys.wallet.scheme);
+        let types = AddressType::for_scheme(self.keys.wallet.scheme);
         for (path, key) in &ours {
             if let Some(kind) = types.iter().find(|kind| *kind.script(key) == *script) {
-                return self.single(path, *kind, false);
+                return self.single_key_change_path(path, *kind, false);
             }
         }
-        match Lock::of(script, map.get(output::REDEEM_SCRIPT), map.get(output::WITNESS_SCRIPT)) {
+        match Lock::from_scripts(script, map.get(output::REDEEM_SCRIPT), map.get(output::WITNESS_SCRIPT)) {
             Ok(Lock::Multisig(multisig)) => {
-                let own = ours.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
-                let Some((path, _)) = own.filter(|(path, _)| self.keys.wallet.is_watched(path)) else {
+                let our_cosigner =
+                    ours.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
+                let Some((path, _)) = our_cosigner.filter(|(path, _)| self.keys.wallet.is_scanned_by_wallets(path))
+                else {
                     return Ok(None);
                 };
                 Ok(self.matches_input_wallet(&multisig, &path)?.then_some(path))
@@ -71,13 +78,14 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
             // These scripts may let others spend the output even if they contain our key, so they count as payments.
             Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => Ok(None),
             Err(PsbtFault::UnknownScript) if map.get(output::WITNESS_SCRIPT).is_some() => Ok(None),
-            _ if is_claimed => Err(PsbtFault::FalseChange),
+            _ if is_marked_as_ours => Err(PsbtFault::FalseChange),
             _ => Ok(None),
         }
     }
 
-    /// Returns the path if an output that pays one of our keys is change. `is_reused` means that an input has the same address.
-    fn single(
+    /// Returns the path if an output that pays one of our keys is change. `is_reused` means that an input has the same
+    /// address.
+    fn single_key_change_path(
         &self,
         path: &DerivationPath,
         kind: AddressType,
@@ -89,7 +97,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
             // Another account of the key is a payee like any other.
             None => Ok(None),
             Some([]) if is_reused => Ok(Some(path.clone())),
-            Some(_) if !wallet.is_watched(path) => {
+            Some(_) if !wallet.is_scanned_by_wallets(path) => {
                 Err(PsbtFault::LostChange { path: path.clone(), account: wallet.account.clone() })
             }
             Some(_) if has_type => Ok(Some(path.clone())),
@@ -125,13 +133,13 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         multisig: &Multisig<'_>,
         path: &DerivationPath,
     ) -> Result<Option<MultisigWallet>, PsbtFault> {
-        let (Some(steps @ [_, _]), Some(own)) =
+        let (Some(steps @ [_, _]), Some(our_xpub)) =
             (path.steps().strip_prefix(self.keys.wallet.account.steps()), self.keys.account_xpub()?)
         else {
             return Ok(None);
         };
         let mut children = Vec::new();
-        for xpub in std::iter::once(&own).chain(&self.xpubs) {
+        for xpub in std::iter::once(&our_xpub).chain(&self.xpubs) {
             children.push(self.keys.derive_from(*xpub, steps)?.map(|child| child.public_key.serialize()));
         }
         let cosigner = |key: &&[u8]| children.iter().position(|child| child.is_some_and(|child| child == **key));

@@ -103,7 +103,7 @@ struct Sighashes<'t> {
 impl Sighashes<'_> {
     fn coin<'a>(&mut self, index: usize, map: &Map<'a>, output: &TxOut) -> Result<Coin<'a>, PsbtFault> {
         let redeem = map.get(input::REDEEM_SCRIPT);
-        let lock = Lock::of(&output.script_pubkey, redeem, map.get(input::WITNESS_SCRIPT))?;
+        let lock = Lock::from_scripts(&output.script_pubkey, redeem, map.get(input::WITNESS_SCRIPT))?;
         let is_proven = map.get(input::NON_WITNESS_UTXO).is_some();
         let is_taproot = lock == Lock::Single(AddressType::P2tr);
         let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
@@ -159,7 +159,7 @@ fn cosignatures<'a>(map: &Map<'a>, multisig: &Multisig<'_>, digest: Digest) -> R
         let signature = ecdsa::Signature::from_der(signature.strip_suffix(&[SIGHASH_ALL])?).ok()?;
         secp.verify_ecdsa(&Message::from_digest(digest.0), &signature, &PublicKey::from_slice(key).ok()?).ok()
     };
-    let partial_sigs = map.each(input::PARTIAL_SIG).filter(|(key, _)| multisig.keys.contains(key));
+    let partial_sigs = map.records_of_type(input::PARTIAL_SIG).filter(|(key, _)| multisig.keys.contains(key));
     partial_sigs
         .map(|(key, signature)| verifies(key, signature).map(|()| (key, signature)).ok_or(PsbtFault::CosignerSignature))
         .collect()

@@ -1,4 +1,5 @@
-//! The reasons for rejecting a PSBT. A *coin* is a UTXO, and "this key" is the key that the request names. Each message is displayed after the part that it describes, as in `PSBT: input 2: it is already finalised`.
+//! The reasons for rejecting a PSBT. A *coin* is a UTXO, and "this key" is the key that the request names. Each message
+//! is displayed after the part that it describes, as in `PSBT: input 2: it is already finalised`.
 
 use super::psbt::{PSBT_MAX_BYTES, WEIGHT_MAX};
 use crate::wallet::INDEX_MAX;
@@ -177,7 +178,10 @@ pub enum PsbtFault {
     )]
     Foreign,
     /// An output is marked as this key's change but is not.
-    #[error("it is marked as this key's change, but pays a script that the key does not have; check the wallet that built the PSBT")]
+    #[error(
+        "it is marked as this key's change, but pays a script that the key does not have; check the wallet that \
+         built the PSBT"
+    )]
     FalseChange,
     /// An output pays this key at a path that no wallet scans.
     #[error(

@@ -1,4 +1,5 @@
-//! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are preserved but not interpreted.
+//! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are
+//! preserved but not interpreted.
 
 use super::fault::{PsbtFault, PsbtPart};
 use super::maps::{Map, compact_size};
@@ -12,7 +13,8 @@ pub(super) mod global {
     pub const OUTPUT_COUNT: u8 = 0x05;
     pub const TX_MODIFIABLE: u8 = 0x06;
     pub const VERSION: u8 = 0xfb;
-    /// A proprietary field of ours (0xfc, the identifier `tally`, subtype 0): the outpoint by which velocity limits identified the transaction that this one replaces, so that both count as one payment.
+    /// A proprietary field of ours (0xfc, the identifier `tally`, subtype 0): the outpoint by which velocity limits
+    /// identified the transaction that this one replaces, so that both count as one payment.
     pub const REPLACED_COIN: &[u8] = b"\xfc\x05tally\x00";
 }
 

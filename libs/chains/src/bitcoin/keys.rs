@@ -55,8 +55,8 @@ pub(super) struct Hint<'a> {
 
 /// The hints of a map, from its fields for ECDSA and for Taproot.
 pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<Item = Hint<'a>> {
-    let of_taproot = map.each(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
-    map.each(ecdsa).chain(of_taproot).filter_map(|(key, origin)| {
+    let of_taproot = map.records_of_type(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
+    map.records_of_type(ecdsa).chain(of_taproot).filter_map(|(key, origin)| {
         let (fingerprint, path) = origin.split_at_checked(4)?;
         let steps = path.as_chunks().0.iter().rev().map(|step| u32::from_le_bytes(*step));
         let mut steps: Vec<_> = steps.take_while(|step| *step < HARDENED).take(DerivationPath::MAX_DEPTH).collect();
@@ -125,7 +125,7 @@ impl<'w> Keys<'w> {
     }
 
     /// Whether the hint carries the fingerprint of our root or account. This does not prove that the key is ours.
-    pub(super) fn is_claimed(&mut self, hint: &Hint<'_>) -> Result<bool, PsbtFault> {
+    pub(super) fn has_our_fingerprint(&mut self, hint: &Hint<'_>) -> Result<bool, PsbtFault> {
         let account = self.account_xpub()?;
         Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint().as_bytes() == hint.fingerprint))
     }

@@ -38,7 +38,11 @@ pub(super) enum Wrap {
 impl<'a> Lock<'a> {
     /// The lock of an output, with the scripts that the PSBT gives for it. Each is checked by its hash (BIP-174, "Data
     /// Signers Check For").
-    pub(super) fn of(output: &Script, redeem: Option<&'a [u8]>, witness: Option<&'a [u8]>) -> Result<Self, PsbtFault> {
+    pub(super) fn from_scripts(
+        output: &Script,
+        redeem: Option<&'a [u8]>,
+        witness: Option<&'a [u8]>,
+    ) -> Result<Self, PsbtFault> {
         let (redeem, witness) = (redeem.map(Script::from_bytes), witness.map(Script::from_bytes));
         let hashes_to = |script: Option<&'a Script>, hash: fn(&Script) -> ScriptBuf, outer: &Script| {
             script.filter(|script| *hash(script) == *outer).ok_or(PsbtFault::ScriptMismatch)

@@ -28,13 +28,14 @@ impl<'a> Map<'a> {
         self.0.iter().find(|(other, _)| *other == key).map(|(_, value)| *value)
     }
 
-    /// Type, key data and value of each record. Only the first byte of a multi-byte type is returned. It is at least 0xfd, so it cannot be mistaken for a known type.
+    /// Type, key data and value of each record. Only the first byte of a multi-byte type is returned. It is at least
+    /// 0xfd, so it cannot be mistaken for a known type.
     pub(super) fn records(&self) -> impl Iterator<Item = (u8, &'a [u8], &'a [u8])> {
         self.0.iter().filter_map(|(key, value)| key.split_first().map(|(kind, data)| (*kind, data, *value)))
     }
 
     /// Key data and value of each record of this type.
-    pub(super) fn each(&self, kind: u8) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    pub(super) fn records_of_type(&self, kind: u8) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         self.records().filter(move |(other, ..)| *other == kind).map(|(_, data, value)| (data, value))
     }
 

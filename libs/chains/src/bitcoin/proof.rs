@@ -1,5 +1,6 @@
-//! Proves control of a Bitcoin address by signing a message (BIP-322, simple form). The signature spends a virtual output that commits to the message and exists on no
-//! chain. ECDSA keys prove their P2WPKH address, and Taproot keys their P2TR address.
+//! Proves control of a Bitcoin address by signing a message (BIP-322, simple form). The signature spends a virtual
+//! output that commits to the message and exists on no chain. ECDSA keys prove their P2WPKH address, and Taproot keys
+//! their P2TR address.
 
 use super::account::{AddressType, address};
 use super::assemble::der;

@@ -1,4 +1,5 @@
-//! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. Both versions are parsed into a transaction first, and then pass through the same validation.
+//! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. Both
+//! versions are parsed into a transaction first, and then pass through the same validation.
 
 use super::fault::{BadPsbt, PsbtFault, PsbtPart};
 use super::fields::{self, global, input, number, output};
@@ -64,7 +65,9 @@ impl<'a> Psbt<'a> {
         Ok(Self { global, inputs, outputs, tx })
     }
 
-    /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the smallest.
+    /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same
+    /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the
+    /// smallest.
     pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
         let mut spent = self.tx.input.iter().map(|input| input.previous_output);
         let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };

@@ -112,7 +112,7 @@ fn add_output(
     if amount < min {
         return Err(PsbtFault::Dust { amount, min });
     }
-    if let Some(path) = change.path_of(script, map)? {
+    if let Some(path) = change.change_path(script, map)? {
         facts.retained.push(SelfPayment { asset, amount, path });
         return Ok(true);
     }

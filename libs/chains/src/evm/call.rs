@@ -85,7 +85,8 @@ pub(super) fn is_nonstandard(tx: &CommonFields<'_>) -> bool {
     is_unknown && tx.to.is_some_and(|contract| contract != PERMIT2)
 }
 
-/// Decodes each inner call of a `multicall` as a direct call. This is equivalent, because the contract executes the inner calls on itself with the original sender.
+/// Decodes each inner call of a `multicall` as a direct call. This is equivalent, because the contract executes the
+/// inner calls on itself with the original sender.
 fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
     // Check the count before decoding. Calls can share their bytes, so a small input could expand enormously.
     let word = |at: usize| input.get(at..at + 32).map(U256::from_be_slice).unwrap_or_default();
@@ -93,8 +94,8 @@ fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
     if count.is_zero() || count > U256::from(INNER_CALLS_MAX) {
         return Err(format!("multicall of {count} calls; 1 to {INNER_CALLS_MAX} are looked into"));
     }
-    let listed = word(OFFSET_AT) == U256::from(32);
-    let outer = listed
+    let has_canonical_offset = word(OFFSET_AT) == U256::from(32);
+    let outer = has_canonical_offset
         .then(|| decode_canonical::<multicallCall>(input))
         .flatten()
         .ok_or_else(not_canonical::<multicallCall>)?;
@@ -183,7 +184,8 @@ fn decode_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movemen
     Ok(Effects { method: name::<C>(), movements, allowances: Vec::new() })
 }
 
-/// Decodes an NFT `safeTransferFrom` with a `data` argument. `movement` also returns whether `data` is empty, as it must be.
+/// Decodes an NFT `safeTransferFrom` with a `data` argument. `movement` also returns whether `data` is empty, as it
+/// must be.
 fn decode_safe_transfer<C: SolCall>(
     input: &[u8],
     movement: impl FnOnce(C) -> (bool, Movement),
@@ -236,9 +238,18 @@ fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address>, to: Addr
 }
 
 /// A default allowance: zero, granted by the key itself, with no expiry. Callers override the fields that differ.
-fn default_allowance(keeper: Address, asset: AssetRef, spender: Address) -> Allowance {
-    let (most, keeper, spender) = (AllowanceCap::UpTo(Amount::from(0)), lower_hex(keeper), lower_hex(spender));
-    Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender, submit_by: None, expires_at: None }
+fn default_allowance(registry_contract: Address, asset: AssetRef, spender: Address) -> Allowance {
+    let (zero_cap, registry_contract, spender) =
+        (AllowanceCap::UpTo(Amount::from(0)), lower_hex(registry_contract), lower_hex(spender));
+    Allowance {
+        asset,
+        cap: zero_cap,
+        owner: String::new(),
+        registry: registry_contract,
+        spender,
+        submit_by: None,
+        expires_at: None,
+    }
 }
 
 fn all_or_nothing(all: bool) -> AllowanceCap {

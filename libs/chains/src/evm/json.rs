@@ -1,5 +1,6 @@
 //! Unsigned transactions in JSON, as wallets and libraries write them: the `GenericTransaction` of Ethereum's
-//! execution-apis, and its variants in ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and alloy.
+//! execution-apis, and its variants in ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py,
+//! web3.js and alloy.
 
 mod error;
 mod members;
@@ -14,7 +15,8 @@ use members::{Field, Members, Object};
 use serde_json::Value;
 use tally_domain::facts::Amount;
 
-/// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are listed so that the error names the unsupported type instead of an unknown field.
+/// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are listed so that the error names the
+/// unsupported type instead of an unknown field.
 const UNSUPPORTED_FIELDS: [&str; 8] = [
     "blobVersionedHashes",
     "maxFeePerBlobGas",
@@ -140,7 +142,8 @@ fn check_unsigned(tx: &mut Members) -> Field<Vec<u8>> {
     tx.take(&["hash"], value::bytes)
 }
 
-/// Reads the fee fields. The transaction type comes from `type` if it is set, and is otherwise inferred from the fields present.
+/// Reads the fee fields. The transaction type comes from `type` if it is set, and is otherwise inferred from the fields
+/// present.
 fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
     let kind = tx.take(&["type"], value::kind);
     let list = tx.take(&["accessList"], |field, given| value::access_list(field, given, chain_id));

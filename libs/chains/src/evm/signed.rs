@@ -1,4 +1,5 @@
-//! Signed transactions in JSON, as Ethereum's JSON-RPC API returns them (execution-apis, `TransactionInfo` without a block).
+//! Signed transactions in JSON, as Ethereum's JSON-RPC API returns them (execution-apis, `TransactionInfo` without a
+//! block).
 
 use super::{AccessListItem, EvmFees, EvmFields};
 use alloy_primitives::{B256, hex, keccak256};

@@ -67,7 +67,8 @@ impl Unsigned {
         out
     }
 
-    /// The chain that the transaction is bound to. Fails for a pre-EIP-155 transaction, which could be replayed on any chain.
+    /// The chain that the transaction is bound to. Fails for a pre-EIP-155 transaction, which could be replayed on any
+    /// chain.
     pub(super) fn chain_id(&self) -> Result<u64, ChainError> {
         self.signable().chain_id().ok_or(ChainError::NoReplayProtection)
     }

@@ -1,4 +1,6 @@
-//! Decodes a payment file's bytes to text. The encoding comes from the byte-order mark or the XML declaration, and defaults to UTF-8 (XML 1.0, 4.3.3 and appendix F). It is never guessed, so that the bank's parser reads the same text.
+//! Decodes a payment file's bytes to text. The encoding comes from the byte-order mark or the XML declaration, and
+//! defaults to UTF-8 (XML 1.0, 4.3.3 and appendix F). It is never guessed, so that the bank's parser reads the same
+//! text.
 
 use super::fault::{BadPayment, Fault, excerpt};
 use std::borrow::Cow;
@@ -33,7 +35,8 @@ impl SingleByte {
             "iso-8859-1" | "iso_8859-1" | "latin1" => Some(Self::Latin1),
             "iso-8859-15" | "iso_8859-15" | "latin-9" => Some(Self::Latin9),
             "windows-1252" | "cp1252" => Some(Self::Windows1252),
-            // Other encodings of these families agree with ASCII below 0x80, so they are accepted for files that contain only ASCII.
+            // Other encodings of these families agree with ASCII below 0x80, so they are accepted for files that
+            // contain only ASCII.
             name if name.starts_with("iso-8859-") || name.starts_with("windows-125") => Some(Self::Ascii),
             _ => None,
         }

@@ -193,7 +193,10 @@ pub enum Fault {
         within: String,
     },
     /// An element appears on both a payment information block (`PmtInf`) and one of its transfers, which is ambiguous.
-    #[error("`{element}` is already set for the whole block (`PmtInf`); set it either for the block or for each transfer")]
+    #[error(
+        "`{element}` is already set for the whole block (`PmtInf`); set it either for the block or for each \
+         transfer"
+    )]
     SetAtBothLevels {
         /// The element.
         element: &'static str,

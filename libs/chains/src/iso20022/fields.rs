@@ -1,4 +1,5 @@
-//! Reads the children of an XML element in a payment file. The caller takes each child that it supports by name, and any child left over is an error.
+//! Reads the children of an XML element in a payment file. The caller takes each child that it supports by name, and
+//! any child left over is an error.
 
 use super::fault::{BadPayment, Fault};
 use super::xml::Element;
@@ -11,7 +12,8 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Passes an element's children to `read`. Fails if the element has text or attributes, or if `read` leaves a child unread.
+    /// Passes an element's children to `read`. Fails if the element has text or attributes, or if `read` leaves a child
+    /// unread.
     pub(super) fn read<T>(
         element: Element,
         read: impl FnOnce(&mut Self) -> Result<T, BadPayment>,

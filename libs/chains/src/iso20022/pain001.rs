@@ -136,7 +136,7 @@ impl Totals {
         }
         match &self.sum {
             Some(sum) if sum.minor_units(currency.decimals()) != Some(added) => {
-                let (stated, added) = (sum.written.clone(), currency.format_amount(&Amount::from(added)));
+                let (stated, added) = (sum.source_text.clone(), currency.format_amount(&Amount::from(added)));
                 Err(Fault::Sum { within: within(), stated, added }.at(self.line))
             }
             _ => Ok(()),
@@ -217,7 +217,7 @@ impl Reader {
                 ids.skip_informational(&["InstrId", "UETR"])?;
                 value::id(&ids.required("EndToEndId")?)
             })?;
-            let terms = Terms::read(transfer, self.version)?.within(block)?;
+            let terms = Terms::read(transfer, self.version)?.inherit_from(block)?;
             // EqvtAmt, an amount in another currency than that of the transfer, is not read.
             let amount = Fields::read(transfer.required("Amt")?, |amount| amount.required("InstdAmt"))?;
             let amount = self.add(&amount)?;
@@ -243,7 +243,8 @@ impl Reader {
         if self.running.count > TRANSFERS_MAX as u64 {
             return Err(element.fault(Fault::TooManyTransfers));
         }
-        // This never saturates. An amount has at most 21 digits in minor units, so 25,000 of them sum to at most 26 digits, and a `u128` holds 38.
+        // This never saturates. An amount has at most 21 digits in minor units, so 25,000 of them sum to at most 26
+        // digits, and a `u128` holds 38.
         self.running.sum = self.running.sum.saturating_add(amount);
         Ok(Amount::from(amount))
     }

@@ -59,7 +59,7 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
         }
         institution.skip_informational(&["Nm", "PstlAdr", "LEI"])?;
         Ok(match (bic, clearing) {
-            (Some(bic), Some(clearing)) => Some(Agent::both(&bic, &clearing)),
+            (Some(bic), Some(clearing)) => Some(Agent::with_bic_and_clearing(&bic, &clearing)),
             (bic, clearing) => bic.or(clearing),
         })
     })

@@ -1,4 +1,5 @@
-//! Parses the terms of an ISO 20022 payment: service level, local instrument, priority and charge bearer. They are set either on one transfer, or on the *block* (`PmtInf`) that contains it.
+//! Parses the terms of an ISO 20022 payment: service level, local instrument, priority and charge bearer. They are set
+//! either on one transfer, or on the *block* (`PmtInf`) that contains it.
 
 use super::fault::{BadPayment, Fault};
 use super::fields::Fields;
@@ -45,7 +46,7 @@ impl Terms {
     }
 
     /// Combines a transfer's own terms with those inherited from its block.
-    pub(super) fn within(self, block: &Self) -> Result<PaymentTerms, BadPayment> {
+    pub(super) fn inherit_from(self, block: &Self) -> Result<PaymentTerms, BadPayment> {
         let PaymentType { service, other_services, instrument, urgent } =
             own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
         let charges = own_or_inherited("ChrgBr", self.charges, &block.charges)?;
@@ -79,8 +80,8 @@ impl PaymentType {
             // Drop tracking-only service levels (SWIFT gpi) if there is another service level, such as `SEPA`.
             services.sort_by_key(|service| is_tracking(service));
             services.dedup();
-            let paid = services.iter().filter(|service| !is_tracking(service)).count();
-            services.truncate(paid.max(1));
+            let non_tracking_count = services.iter().filter(|service| !is_tracking(service)).count();
+            services.truncate(non_tracking_count.max(1));
             if services.len() > SERVICES_MAX {
                 return Err(kind.fault(Fault::TooManyServices));
             }
@@ -106,7 +107,7 @@ fn is_tracking(service: &str) -> bool {
 /// A code of the standard, or one that the bank has agreed with its customer, with `Prtry:` before it.
 fn code_of(element: Element, max: usize) -> Result<String, BadPayment> {
     Fields::read(element, |choice| match choice.optional("Prtry")? {
-        Some(own) => Ok(format!("Prtry:{}", value::id(&own)?)),
+        Some(proprietary) => Ok(format!("Prtry:{}", value::id(&proprietary)?)),
         None => value::code(&choice.required("Cd")?, max),
     })
 }

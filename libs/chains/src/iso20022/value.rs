@@ -21,7 +21,7 @@ pub(super) struct Decimal {
     /// How many of them are behind the point.
     places: usize,
     /// The number as written, for errors.
-    pub(super) written: String,
+    pub(super) source_text: String,
 }
 
 impl Decimal {
@@ -34,7 +34,7 @@ impl Decimal {
         let is_well_formed = digits().all(|b| b.is_ascii_digit()) && (1..=DIGITS_MAX).contains(&digits().count());
         // This runs only on at most 18 ASCII digits, so it cannot overflow.
         let value = || digits().fold(0u128, |n, b| n * 10 + u128::from(b - b'0'));
-        is_well_formed.then(|| Self { digits: value(), places: part.map_or(0, str::len), written: text.to_owned() })
+        is_well_formed.then(|| Self { digits: value(), places: part.map_or(0, str::len), source_text: text.to_owned() })
     }
 
     /// Converts the number to minor units: `1.5` with 2 decimals is 150. Returns `None` if that would lose digits.
@@ -42,9 +42,9 @@ impl Decimal {
         let decimals = usize::from(decimals);
         // The exponents are at most 18, so both powers of ten fit in a `u128`.
         let power = |exponent: usize| 10u128.checked_pow(u32::try_from(exponent).ok()?);
-        let coarser = power(self.places.saturating_sub(decimals))?;
-        let finer = power(decimals.saturating_sub(self.places))?;
-        self.digits.is_multiple_of(coarser).then(|| (self.digits / coarser).checked_mul(finer)).flatten()
+        let divisor = power(self.places.saturating_sub(decimals))?;
+        let multiplier = power(decimals.saturating_sub(self.places))?;
+        self.digits.is_multiple_of(divisor).then(|| (self.digits / divisor).checked_mul(multiplier)).flatten()
     }
 }
 
@@ -150,7 +150,7 @@ pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> 
         Some(0) => Err(not_positive()),
         Some(minor) => Ok((currency, minor)),
         None => Err(element.fault(Fault::Decimals {
-            given: decimal.written,
+            given: decimal.source_text,
             currency: currency.code(),
             decimals: currency.decimals(),
         })),

@@ -1,4 +1,5 @@
-//! Reads bytes into a tree of elements. Accepts only the subset of XML that all parsers interpret alike, with limits on size and depth.
+//! Reads bytes into a tree of elements. Accepts only the subset of XML that all parsers interpret alike, with limits on
+//! size and depth.
 
 use super::encoding;
 use super::fault::{BadPayment, EXCERPT_MAX_CHARS, Fault, excerpt};
@@ -56,7 +57,8 @@ impl Element {
         !self.text.trim_matches(SPACE).is_empty()
     }
 
-    /// Rejects text that a comment or CDATA section splits. Some parsers read only the first part, and others join all parts.
+    /// Rejects text that a comment or CDATA section splits. Some parsers read only the first part, and others join all
+    /// parts.
     fn check_text(&self) -> Result<(), Fault> {
         let within = || self.name.clone();
         if let Some(what) = self.split_by.filter(|_| self.has_text()) {
@@ -284,7 +286,8 @@ fn check(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
     if version == "1.0" { Ok(()) } else { Err(Fault::Declaration) }
 }
 
-/// Converts a parser error. Every `quick_xml` syntax error except `InvalidBangMarkup` means that the file ends too early.
+/// Converts a parser error. Every `quick_xml` syntax error except `InvalidBangMarkup` means that the file ends too
+/// early.
 fn syntax(e: &quick_xml::Error) -> Fault {
     match e {
         quick_xml::Error::Syntax(s) if *s != SyntaxError::InvalidBangMarkup => Fault::Truncated,

@@ -43,7 +43,7 @@ const TYPED_DATA_MEMBERS: [&str; 4] = ["types", "primaryType", "domain", "messag
 
 impl OtherDocument {
     /// The kind of document that has members of these names; `None` if the names match no known kind.
-    pub(crate) fn of(names: &[&str]) -> Option<Self> {
+    pub(crate) fn from_member_names(names: &[&str]) -> Option<Self> {
         let count = |known: &[&str]| known.iter().filter(|k| names.iter().any(|name| same_name(k, name))).count();
         if count(&["method", "params"]) == 2 {
             Some(Self::Call)

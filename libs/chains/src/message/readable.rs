@@ -68,7 +68,7 @@ pub fn not_readable(edition: Edition, content: &[u8]) -> Option<NotReadable> {
         let control = NotReadable::Control { at: at + 1, code: hidden.into() };
         return Some(if wide { NotReadable::Wide } else { control });
     }
-    let chains = (edition >= Edition::Two).then(|| transaction_of(message)).flatten()?;
+    let chains = (edition >= Edition::Two).then(|| detect_transaction_chain(message)).flatten()?;
     Some(NotReadable::Transaction { chains })
 }
 
@@ -88,7 +88,7 @@ fn not_utf8(content: &[u8]) -> NotReadable {
 const TRANSACTIONS: [(&str, &[&str]); 2] =
     [("Cosmos", &["chain_id", "msgs"]), ("MultiversX", &["chainID", "receiver", "sender"])];
 
-fn transaction_of(message: &str) -> Option<&'static str> {
+fn detect_transaction_chain(message: &str) -> Option<&'static str> {
     let message = message.trim_start_matches('\u{feff}');
     if !message.trim_start().starts_with('{') {
         return None;

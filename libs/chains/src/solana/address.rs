@@ -18,7 +18,8 @@ pub(super) const COMPUTE_BUDGET: Key = program("ComputeBudget1111111111111111111
 pub(super) const MEMO: Key = program("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 pub(super) const MEMO_V1: Key = program("Memo1UhkJRfHyvLMcVuJwxXeuD728EqVDDwQDxFMNo");
 
-/// Decodes a program's Base58 address. It panics on invalid input, so use it only in constants, where that is a compile error.
+/// Decodes a program's Base58 address. It panics on invalid input, so use it only in constants, where that is a compile
+/// error.
 const fn program(address: &str) -> Key {
     bs58::decode(address.as_bytes()).into_array_const_unwrap()
 }

@@ -1,4 +1,5 @@
-//! Decodes one Solana instruction without access to chain state. The instruction data must have exactly the expected length.
+//! Decodes one Solana instruction without access to chain state. The instruction data must have exactly the expected
+//! length.
 
 use super::address::{ASSOCIATED_TOKEN, COMPUTE_BUDGET, MEMO, MEMO_V1, SYSTEM, TOKEN, TOKEN_2022, address};
 use super::message::{Instruction, Key, Message};
@@ -26,7 +27,8 @@ pub(super) enum Call<'a> {
         account: Key,
         authority: Key,
     },
-    /// Transfers SPL tokens. `checked` holds the mint and decimals of a `TransferChecked`, and is `None` for a `Transfer`.
+    /// Transfers SPL tokens. `checked` holds the mint and decimals of a `TransferChecked`, and is `None` for a
+    /// `Transfer`.
     TransferTokens {
         by: Key,
         source: Key,

@@ -39,7 +39,10 @@ pub enum BadSolana {
         given: String,
     },
     /// The key at a requested derivation path is not a required signer of the transaction.
-    #[error("the key's address at {path}, {address}, is not among the transaction's signers; name the paths that sign in the request (--signer)")]
+    #[error(
+        "the key's address at {path}, {address}, is not among the transaction's signers; name the paths that \
+         sign in the request (--signer)"
+    )]
     NotASigner {
         /// The derivation path.
         path: DerivationPath,

@@ -1,5 +1,6 @@
-//! Parses the wire format of a Solana message, the signed part of a transaction. It follows the structural checks that validators make before they interpret any instruction (`solana-message`:
-//! `deserialize` and `sanitize`; SIMD-0385 for version 1).
+//! Parses the wire format of a Solana message, the signed part of a transaction. It follows the structural checks that
+//! validators make before they interpret any instruction (`solana-message`: `deserialize` and `sanitize`; SIMD-0385 for
+//! version 1).
 
 /// The first byte of a message with a version has this bit; without it, it is the number of signers.
 const VERSIONED: u8 = 0x80;
@@ -108,7 +109,8 @@ struct Header {
 }
 
 impl Header {
-    /// Checks that the header's counts do not exceed the number of accounts, and that a writable signer exists to pay the fee.
+    /// Checks that the header's counts do not exceed the number of accounts, and that a writable signer exists to pay
+    /// the fee.
     fn validate(&self, accounts: usize) -> Option<()> {
         let named = usize::from(self.signers) + usize::from(self.readonly_unsigned);
         (self.readonly_signed < self.signers && named <= accounts).then_some(())

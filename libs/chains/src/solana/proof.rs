@@ -1,4 +1,5 @@
-//! Off-chain messages of version 0 (Solana's proposal "Off-chain message signing"). They prove control of an address. The signed bytes begin with 0xff, which no transaction does, so the signature cannot move funds.
+//! Off-chain messages of version 0 (Solana's proposal "Off-chain message signing"). They prove control of an address.
+//! The signed bytes begin with 0xff, which no transaction does, so the signature cannot move funds.
 
 use super::address::{address, child};
 use super::fault::BadSolana;

@@ -1,4 +1,5 @@
-//! Derives the policy facts and the required signatures from a Solana transaction. One unsupported instruction makes the whole transaction opaque, because a program can act with the full authority of any signer passed to it.
+//! Derives the policy facts and the required signatures from a Solana transaction. One unsupported instruction makes
+//! the whole transaction opaque, because a program can act with the full authority of any signer passed to it.
 //!
 //! A *signer* here is a Solana account that signs the transaction, not a node. "Our" signers are the request's key or
 //! its children, at the derivation paths that the request names.
@@ -114,17 +115,17 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn facts(&self, network: ExactNetwork) -> Result<SpendFacts, Undecoded> {
         let (fee, fee_rate) = self.fee()?;
-        let fee_payer = self.message.signers.first().and_then(|payer| self.foreign(payer));
+        let fee_payer = self.message.signers.first().and_then(|payer| self.third_party_address(payer));
         let nonce = match self.calls.first() {
             Some(Call::AdvanceNonce { account, authority }) => {
-                Some(DurableNonce { account: address(account), authority: self.foreign(authority) })
+                Some(DurableNonce { account: address(account), authority: self.third_party_address(authority) })
             }
             _ => None,
         };
         let fee = if fee_payer.is_some() { 0 } else { fee };
-        let (payouts, kept, memos) = Default::default();
+        let (payouts, self_payments, memos) = Default::default();
         let terms = SpendTerms::Solana { fee_payer, rent: 0, nonce };
-        let mut facts = SpendFacts { network, payouts, retained: kept, fee, fee_rate, memos, terms };
+        let mut facts = SpendFacts { network, payouts, retained: self_payments, fee, fee_rate, memos, terms };
         let owners = self.owners()?;
         for (index, call) in self.calls.iter().enumerate() {
             self.add(&mut facts, &owners, index, call)?;
@@ -141,7 +142,7 @@ impl Reader<'_> {
     }
 
     /// The address, unless it is one of our signers.
-    fn foreign(&self, key: &Key) -> Option<String> {
+    fn third_party_address(&self, key: &Key) -> Option<String> {
         (!self.ours.contains_key(key)).then(|| address(key))
     }
 
@@ -219,8 +220,7 @@ impl Reader<'_> {
             }
             Call::Transfer { to, lamports, .. } => self.pay(facts, &to, sol(TRANSFER, lamports, &to)),
             Call::CreateAccount { account, lamports, .. } => {
-                let is_nonce =
-                    |call: &Call<'_>| matches!(call, Call::InitializeNonce { account: of, .. } if *of == account);
+                let is_nonce = |call: &Call<'_>| matches!(call, Call::InitializeNonce { account: initialized, .. } if *initialized == account);
                 let method = if self.calls.iter().any(is_nonce) { CREATE_NONCE_ACCOUNT } else { CREATE_ACCOUNT };
                 facts.payouts.push(sol(method, lamports, &account));
             }
@@ -265,9 +265,12 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the path of one of our signers, if funds sent there cannot go unnoticed: the path is the root, is scanned by ordinary wallets, or is our only signer.
+    /// Returns the path of one of our signers, if funds sent there cannot go unnoticed: the path is the root, is
+    /// scanned by ordinary wallets, or is our only signer.
     fn own_path(&self, key: &Key) -> Option<&DerivationPath> {
-        self.ours.get(key).filter(|path| path.is_root() || self.wallet.is_watched(path) || self.is_only_signer(path))
+        self.ours
+            .get(key)
+            .filter(|path| path.is_root() || self.wallet.is_scanned_by_wallets(path) || self.is_only_signer(path))
     }
 
     /// Whether `path` is our only signer. A transfer from that signer to itself moves nothing.
@@ -275,8 +278,8 @@ impl Reader<'_> {
         self.ours.values().all(|other| other == path)
     }
 
-    /// Records a payout. A transfer to one of our own signers is recorded in `retained` instead, as when deposits are swept to the
-    /// fee payer.
+    /// Records a payout. A transfer to one of our own signers is recorded in `retained` instead, as when deposits are
+    /// swept to the fee payer.
     fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
             Some(path) => {

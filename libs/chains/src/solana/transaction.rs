@@ -1,4 +1,5 @@
-//! Parses a Solana transaction, which is a message with one signature slot per signing account, and fills in signatures.
+//! Parses a Solana transaction, which is a message with one signature slot per signing account, and fills in
+//! signatures.
 
 use super::address::address;
 use super::call::{self, Call};
@@ -55,7 +56,8 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// Whether the bytes have the wire format of a Solana transaction or message, even one that the nodes would refuse to sign.
+/// Whether the bytes have the wire format of a Solana transaction or message, even one that the nodes would refuse to
+/// sign.
 pub fn is_framed(bytes: &[u8]) -> bool {
     !matches!(Transaction::read(bytes), Err(BadSolana::Unreadable))
 }

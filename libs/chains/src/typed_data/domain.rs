@@ -3,7 +3,7 @@
 use super::fault::BadTypedData;
 use super::hash::{Scalar, scalar};
 use super::json::Json;
-use super::types::{Atom, Kind, Types};
+use super::types::{Atom, MemberType, Types};
 use alloy_primitives::{Address, B256, U256, keccak256};
 
 /// The name of the domain's type.
@@ -32,7 +32,8 @@ pub(super) struct Domain {
 }
 
 impl Domain {
-    /// Reads the domain by `types.EIP712Domain`, in that order, because viem and MetaMask hash that type. If the document does not declare the type, it is inferred from the members present, as ethers does.
+    /// Reads the domain by `types.EIP712Domain`, in that order, because viem and MetaMask hash that type. If the
+    /// document does not declare the type, it is inferred from the members present, as ethers does.
     pub(super) fn parse(json: Json, types: &Types) -> Result<Self, BadTypedData> {
         let mut given = json.into_map("domain")?;
         if let Some((unknown, _)) = given.iter().find(|(key, _)| MEMBERS.iter().all(|(_, _, member)| member != key)) {
@@ -80,8 +81,9 @@ impl Domain {
         self.separator
     }
 
-    /// Returns the chain ID stored in `salt`, if the domain has a contract but no `chainId`. Tokens that were bridged to Polygon have it there
-    /// (pos-portal, `EIP712Base`), because their message signing was made for wallets that are on another chain.
+    /// Returns the chain ID stored in `salt`, if the domain has a contract but no `chainId`. Tokens that were bridged
+    /// to Polygon have it there (pos-portal, `EIP712Base`), because their message signing was made for wallets that are
+    /// on another chain.
     pub(super) fn chain_in_salt(&self) -> Option<U256> {
         let (None, Some(_), Some(Scalar::FixedBytes(salt))) = (self.chain_id, self.contract, &self.salt) else {
             return None;
@@ -91,7 +93,11 @@ impl Domain {
 }
 
 /// A member as the document declares it. A chain id may have any width; all else has the type that EIP-712 gives it.
-fn declared_as<'a>(name: &str, given: &'a str, kind: &Kind) -> Result<(&'a str, Atom, &'static str), BadTypedData> {
+fn declared_as<'a>(
+    name: &str,
+    given: &'a str,
+    kind: &MemberType,
+) -> Result<(&'a str, Atom, &'static str), BadTypedData> {
     let path = || format!("domain.{name}");
     let known = MEMBERS.into_iter().find(|(_, _, member)| *member == name);
     let (want, atom, member) = known.ok_or_else(|| BadTypedData::Type {
@@ -99,8 +105,8 @@ fn declared_as<'a>(name: &str, given: &'a str, kind: &Kind) -> Result<(&'a str, 
         why: "a domain may have only name, version, chainId, verifyingContract and salt",
     })?;
     match kind {
-        Kind::Atom(Atom::Uint(bits)) if member == "chainId" => Ok((given, Atom::Uint(*bits), member)),
-        Kind::Atom(_) if given == want => Ok((given, atom, member)),
+        MemberType::Atom(Atom::Uint(bits)) if member == "chainId" => Ok((given, Atom::Uint(*bits), member)),
+        MemberType::Atom(_) if given == want => Ok((given, atom, member)),
         _ => Err(BadTypedData::Declared { path: path(), given: given.to_owned(), want }),
     }
 }

@@ -1,8 +1,10 @@
-//! `hashStruct` and `encodeData` of EIP-712, which also validate each value against its type. Members that their struct's type does not declare are ignored, as viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
+//! `hashStruct` and `encodeData` of EIP-712, which also validate each value against its type. Members that their
+//! struct's type does not declare are ignored, as viem, ethers and MetaMask do: they are not signed, and neither rules
+//! nor people see them.
 
 use super::fault::BadTypedData;
 use super::json::{Json, invalid_value};
-use super::types::{Atom, Kind, Types};
+use super::types::{Atom, MemberType, Types};
 use super::{DISPLAY_MAX_BYTES, Fields, VALUES_MAX};
 use crate::address::parse_evm_address;
 use alloy_primitives::{Address, B256, I256, U256, hex, keccak256};
@@ -90,16 +92,18 @@ impl<'a> StructHasher<'a> {
         Ok(keccak256(data))
     }
 
-    fn value(&mut self, kind: &'a Kind, value: &Json, path: String) -> Result<[u8; 32], BadTypedData> {
+    fn value(&mut self, kind: &'a MemberType, value: &Json, path: String) -> Result<[u8; 32], BadTypedData> {
         match (kind, value) {
-            (Kind::Atom(atom), _) => {
+            (MemberType::Atom(atom), _) => {
                 let scalar = scalar(*atom, value, &full_path(&path))?;
                 let word = scalar.word();
                 self.record(path, scalar)?;
                 Ok(word)
             }
-            (Kind::Struct(name), _) => Ok(self.structure(name, value, &path)?.0),
-            (Kind::List(element, length), Json::List(items)) if length.is_none_or(|length| items.len() == length) => {
+            (MemberType::Struct(name), _) => Ok(self.structure(name, value, &path)?.0),
+            (MemberType::List(element, length), Json::List(items))
+                if length.is_none_or(|length| items.len() == length) =>
+            {
                 let mut data = Vec::new();
                 for (at, item) in items.iter().enumerate() {
                     data.extend(self.value(element, item, format!("{path}[{at}]"))?);
@@ -108,10 +112,10 @@ impl<'a> StructHasher<'a> {
                 // contents".
                 Ok(keccak256(data).0)
             }
-            (Kind::List(_, Some(length)), _) => {
+            (MemberType::List(_, Some(length)), _) => {
                 Err(invalid_value(&full_path(&path), value, format!("a list of {length}")))
             }
-            (Kind::List(_, None), _) => Err(invalid_value(&full_path(&path), value, "a list")),
+            (MemberType::List(_, None), _) => Err(invalid_value(&full_path(&path), value, "a list")),
         }
     }
 

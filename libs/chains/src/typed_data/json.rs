@@ -14,7 +14,8 @@ pub(super) enum Json {
     Bool(bool),
     /// As decimal digits, with a `-` where it is negative.
     Number(String),
-    /// A number with a fraction, an exponent or more digits than a double holds. JSON parsers may disagree on its value.
+    /// A number with a fraction, an exponent or more digits than a double holds. JSON parsers may disagree on its
+    /// value.
     Rounded,
     Text(String),
     List(Vec<Json>),

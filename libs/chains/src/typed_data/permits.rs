@@ -60,13 +60,13 @@ pub(super) fn allowances(
             let read = bounded.and_then(|_| {
                 standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values))
             });
-            read.unwrap_or_else(|| by_name(domain, primary_type, values).into_iter().collect())
+            read.unwrap_or_else(|| unrecognised_permit(domain, primary_type, values).into_iter().collect())
         }
     }
 }
 
 /// The unlimited allowance of a message that is called a permit and has a spender, but is none of the known ones.
-fn by_name(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Allowance> {
+fn unrecognised_permit(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Allowance> {
     let named = |path: &str| SPENDERS.contains(&path.rsplit('.').next().unwrap_or(path));
     let spender = values.0.iter().find_map(|(path, scalar)| match scalar {
         Scalar::Address(spender) if named(path) => Some(*spender),
@@ -87,27 +87,27 @@ fn by_name(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Al
 
 /// Reads an allowance for one NFT or for a whole collection.
 fn nft_allowances(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
-    let (asset, most, spender) = match encode_type {
+    let (asset, max_amount, spender) = match encode_type {
         NFT_PERMIT => {
             let id = amount(values.uint("tokenId")?);
             (AssetRef::Item { contract: lower_hex(contract), id }, AllowanceCap::UpTo(Amount::from(1)), "spender")
         }
         NFT_PERMIT_FOR_ALL => {
-            let most =
+            let max_amount =
                 if values.flag("approved")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
-            (AssetRef::Collection(lower_hex(contract)), most, "operator")
+            (AssetRef::Collection(lower_hex(contract)), max_amount, "operator")
         }
         _ => return None,
     };
     let spender = lower_hex(values.address(spender)?);
-    let use_by = values.timestamp("deadline");
+    let deadline = values.timestamp("deadline");
     Some(vec![Allowance {
         asset,
-        cap: most,
+        cap: max_amount,
         owner: String::new(),
         registry: lower_hex(contract),
         spender,
-        submit_by: use_by,
+        submit_by: deadline,
         expires_at: None,
     }])
 }
@@ -117,17 +117,17 @@ fn standard_allowances(contract: Address, encode_type: &str, values: Values<'_>)
     let message = Permit(values);
     match encode_type {
         ERC2612 => {
-            let most = allowance_cap(values.uint("value")?);
-            Some(vec![message.token_permit("owner", contract, most, values.timestamp("deadline"))?])
+            let max_amount = allowance_cap(values.uint("value")?);
+            Some(vec![message.token_permit("owner", contract, max_amount, values.timestamp("deadline"))?])
         }
         DAI => {
-            let most =
+            let max_amount =
                 if values.flag("allowed")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
             // DAI: "expiry == 0 || now <= expiry".
             Some(vec![message.token_permit(
                 "holder",
                 contract,
-                most,
+                max_amount,
                 values.timestamp("expiry").filter(|at| *at != 0),
             )?])
         }
@@ -135,8 +135,8 @@ fn standard_allowances(contract: Address, encode_type: &str, values: Values<'_>)
         PERMIT_BATCH if contract == PERMIT2 => message.each("details", |path| message.details(path)),
         TRANSFER_FROM if contract == PERMIT2 => Some(vec![message.permitted("permitted")?]),
         BATCH_TRANSFER_FROM if contract == PERMIT2 => message.each("permitted", |path| message.permitted(path)),
-        of if contract == PERMIT2 && has_witness(of, WITNESS) => Some(vec![message.permitted("permitted")?]),
-        of if contract == PERMIT2 && has_witness(of, BATCH_WITNESS) => {
+        encoded if contract == PERMIT2 && has_witness(encoded, WITNESS) => Some(vec![message.permitted("permitted")?]),
+        encoded if contract == PERMIT2 && has_witness(encoded, BATCH_WITNESS) => {
             message.each("permitted", |path| message.permitted(path))
         }
         _ => None,
@@ -155,38 +155,52 @@ struct Permit<'a>(Values<'a>);
 
 impl Permit<'_> {
     /// A permit handled by the token contract itself. Once it is submitted, the allowance lasts until it is revoked.
-    fn token_permit(&self, owner: &str, token: Address, most: AllowanceCap, use_by: Option<u64>) -> Option<Allowance> {
+    fn token_permit(
+        &self,
+        owner: &str,
+        token: Address,
+        max_amount: AllowanceCap,
+        deadline: Option<u64>,
+    ) -> Option<Allowance> {
         let (asset, owner) = (AssetRef::Contract(lower_hex(token)), lower_hex(self.0.address(owner)?));
-        let (keeper, spender) = (lower_hex(token), lower_hex(self.0.address("spender")?));
-        Some(Allowance { asset, cap: most, owner, registry: keeper, spender, submit_by: use_by, expires_at: None })
+        let (registry_contract, spender) = (lower_hex(token), lower_hex(self.0.address("spender")?));
+        Some(Allowance {
+            asset,
+            cap: max_amount,
+            owner,
+            registry: registry_contract,
+            spender,
+            submit_by: deadline,
+            expires_at: None,
+        })
     }
 
     /// Permit2's `PermitDetails`. Without an expiration, the allowance ends within the block in which it is submitted.
     fn details(&self, path: &str) -> Option<Allowance> {
-        let use_by = self.0.timestamp("sigDeadline");
+        let deadline = self.0.timestamp("sigDeadline");
         let ends = self.0.timestamp(&format!("{path}.expiration"))?;
         Some(Allowance {
             cap: allowance_cap(self.0.uint(&format!("{path}.amount"))?),
-            expires_at: if ends == 0 { use_by } else { Some(ends) },
-            ..self.permit2(path, use_by)?
+            expires_at: if ends == 0 { deadline } else { Some(ends) },
+            ..self.permit2(path, deadline)?
         })
     }
 
     /// Permit2's `TokenPermissions`: used once, by the deadline.
     fn permitted(&self, path: &str) -> Option<Allowance> {
-        let use_by = self.0.timestamp("deadline");
-        let most = allowance_cap(self.0.uint(&format!("{path}.amount"))?);
-        Some(Allowance { cap: most, expires_at: use_by, ..self.permit2(path, use_by)? })
+        let deadline = self.0.timestamp("deadline");
+        let max_amount = allowance_cap(self.0.uint(&format!("{path}.amount"))?);
+        Some(Allowance { cap: max_amount, expires_at: deadline, ..self.permit2(path, deadline)? })
     }
 
-    fn permit2(&self, path: &str, use_by: Option<u64>) -> Option<Allowance> {
+    fn permit2(&self, path: &str, deadline: Option<u64>) -> Option<Allowance> {
         Some(Allowance {
             asset: AssetRef::Contract(lower_hex(self.0.address(&format!("{path}.token"))?)),
             cap: AllowanceCap::Unlimited,
             owner: String::new(),
             registry: lower_hex(PERMIT2),
             spender: lower_hex(self.0.address("spender")?),
-            submit_by: use_by,
+            submit_by: deadline,
             expires_at: None,
         })
     }

@@ -1,4 +1,5 @@
-//! Decodes transactions of the Safe multisig wallet (`SafeTx`), which its owners sign as EIP-712 typed data. The inner call is decoded like the call of an ordinary EVM transaction.
+//! Decodes transactions of the Safe multisig wallet (`SafeTx`), which its owners sign as EIP-712 typed data. The inner
+//! call is decoded like the call of an ordinary EVM transaction.
 
 use super::values::Values;
 use crate::evm::{contract_call_facts, delegated_call, lower_hex};

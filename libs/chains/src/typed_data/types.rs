@@ -23,16 +23,16 @@ pub(super) struct Member {
     pub(super) name: String,
     /// The member's type as written in the document, such as `uint256[]`.
     pub(super) type_name: String,
-    pub(super) kind: Kind,
+    pub(super) kind: MemberType,
 }
 
 /// A type.
-pub(super) enum Kind {
+pub(super) enum MemberType {
     Atom(Atom),
     /// A struct, by name.
     Struct(String),
     /// An array of fixed or dynamic length.
-    List(Box<Kind>, Option<usize>),
+    List(Box<MemberType>, Option<usize>),
 }
 
 /// A scalar type.
@@ -53,7 +53,7 @@ impl Types {
     pub(super) fn parse(json: Json) -> Result<Self, BadTypedData> {
         let mut types = BTreeMap::new();
         for (name, members) in json.into_map("types")? {
-            if !matches!(kind(&name), Some(Kind::Struct(_))) {
+            if !matches!(kind(&name), Some(MemberType::Struct(_))) {
                 return Err(BadTypedData::Type { name, why: "it is not a valid struct name" });
             }
             let members = self::members(&name, members)?;
@@ -129,22 +129,22 @@ impl Types {
     }
 }
 
-impl Kind {
+impl MemberType {
     /// Returns the struct's name if this type is a struct, or an array of structs.
     fn structure(&self) -> Option<&str> {
         match self {
             Self::Atom(_) => None,
             Self::Struct(name) => Some(name),
-            Self::List(of, _) => of.structure(),
+            Self::List(element, _) => element.structure(),
         }
     }
 }
 
-fn members(of: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
+fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
     let mut names = BTreeSet::new();
     let mut members = Vec::new();
-    for member in json.into_list(&format!("types.{of}"))? {
-        let path = format!("types.{of}.{}", members.len());
+    for member in json.into_list(&format!("types.{parent_name}"))? {
+        let path = format!("types.{parent_name}.{}", members.len());
         let (mut name, mut type_name) = (None, None);
         for (key, value) in member.into_map(&path)? {
             match key.as_str() {
@@ -188,11 +188,11 @@ fn identifier(name: &str) -> bool {
 }
 
 /// Reads a type. `uint` and `int` without their bits are aliases that EIP-712 does not know.
-fn kind(text: &str) -> Option<Kind> {
+fn kind(text: &str) -> Option<MemberType> {
     let (base, brackets) = text.split_at_checked(text.find('[').unwrap_or(text.len()))?;
     let mut kind = match atom(base) {
-        Some(atom) => Kind::Atom(atom),
-        None if struct_name(base) && !reserved(base) => Kind::Struct(base.into()),
+        Some(atom) => MemberType::Atom(atom),
+        None if struct_name(base) && !reserved(base) => MemberType::Struct(base.into()),
         None => return None,
     };
     let mut rest = brackets;
@@ -202,7 +202,7 @@ fn kind(text: &str) -> Option<Kind> {
             "" => None,
             digits => Some(number(digits)?),
         };
-        (kind, rest) = (Kind::List(Box::new(kind), length), after);
+        (kind, rest) = (MemberType::List(Box::new(kind), length), after);
     }
     rest.is_empty().then_some(kind)
 }

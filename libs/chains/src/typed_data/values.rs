@@ -1,4 +1,5 @@
-//! Looks up the values of an EIP-712 message by path, such as `details.amount`. The decoders of known message types use it.
+//! Looks up the values of an EIP-712 message by path, such as `details.amount`. The decoders of known message types use
+//! it.
 
 use super::Fields;
 use super::hash::Scalar;

@@ -104,9 +104,9 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
     let nodes: BTreeSet<_> = views.iter().map(|p| p.node.to_string()).collect();
     let needed = views.iter().map(|p| p.signers).max().unwrap_or(u32::MAX);
     let enough = u32::try_from(nodes.len()).is_ok_and(|have| have >= needed);
-    let home = needed > 1 || nodes.contains(first.owner.as_str());
+    let has_required_home_node = needed > 1 || nodes.contains(first.owner.as_str());
     let nodes: Vec<_> = nodes.into_iter().collect();
-    if !enough || !home {
+    if !enough || !has_required_home_node {
         // The request has ended, and the nodes that still show it are out of date.
         if let Some(refused) = finished {
             return Err(ClientError::Refused(refused).into());
@@ -155,7 +155,7 @@ pub mod tests {
     use tally_domain::{ClientId, Digest, KeyName, NodeName, Tenant, UnixMillis};
 
     pub fn view_from(node: &str, text: &str) -> NodeResponse {
-        let views = PendingInfo {
+        let view = PendingInfo {
             node: NodeName::parse(node).unwrap(),
             tenant: Tenant::parse("acme").unwrap(),
             request_id: RequestId([1; 16]),
@@ -177,7 +177,7 @@ pub mod tests {
             approvers: vec![],
             initiators: vec![],
         };
-        (format!("https://{node}"), Ok(views))
+        (format!("https://{node}"), Ok(view))
     }
 
     /// Builds an agreed view from one node, for a key that only this node signs with.

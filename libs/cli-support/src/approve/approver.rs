@@ -30,8 +30,8 @@ pub fn identify(agreed: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Re
         all.iter().find(|(_, keys)| keys.contains(key)).map(|(approver, _)| approver.clone())
     };
     if let Some(approver) = owner(&pending.initiators) {
-        let facts = [("person", approver.to_string()), ("operates", pending.client.to_string())];
-        return Err(refused(agreed, Reason::ApprovalInitiator, Code::PermissionDenied, facts));
+        let details = [("person", approver.to_string()), ("operates", pending.client.to_string())];
+        return Err(refused(agreed, Reason::ApprovalInitiator, Code::PermissionDenied, details));
     }
     // A denied request lists no approvers, so report the denial instead of `NOT_AN_APPROVER`.
     if let Some(reason) = pending.reason.as_deref().filter(|_| pending.state == "denied").and_then(Reason::parse) {
@@ -41,8 +41,8 @@ pub fn identify(agreed: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Re
     }
     let Some(approver) = owner(&pending.approvers) else {
         let eligible: Vec<_> = pending.approvers.iter().map(|(approver, _)| approver.as_str()).collect();
-        let facts = [("key", key.to_string()), ("asked", eligible.join(", "))];
-        return Err(refused(agreed, Reason::NotAnApprover, Code::PermissionDenied, facts));
+        let details = [("key", key.to_string()), ("asked", eligible.join(", "))];
+        return Err(refused(agreed, Reason::NotAnApprover, Code::PermissionDenied, details));
     };
     let Some(earlier) = agreed.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict))
     else {
@@ -50,8 +50,8 @@ pub fn identify(agreed: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Re
     };
     match &earlier.key {
         Some(other) if other != key && verdict == Verdict::Approve => {
-            let facts = [("person", approver.to_string()), ("at", earlier.at.to_string())];
-            Err(refused(agreed, Reason::AlreadyApproved, Code::AlreadyExists, facts))
+            let details = [("person", approver.to_string()), ("at", earlier.at.to_string())];
+            Err(refused(agreed, Reason::AlreadyApproved, Code::AlreadyExists, details))
         }
         _ => Ok(ApproverStatus::AlreadyDecided(Box::new(earlier.clone()))),
     }
@@ -66,8 +66,13 @@ pub fn verdict_name(verdict: Verdict) -> &'static str {
 }
 
 /// Builds locally the error that a node would return.
-fn refused<const N: usize>(agreed: &AgreedView, reason: Reason, code: Code, facts: [(&str, String); N]) -> ClientError {
-    let metadata: BTreeMap<_, _> = facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+fn refused<const N: usize>(
+    agreed: &AgreedView,
+    reason: Reason,
+    code: Code,
+    details: [(&str, String); N],
+) -> ClientError {
+    let metadata: BTreeMap<_, _> = details.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let endpoint = agreed.endpoint.clone();
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }

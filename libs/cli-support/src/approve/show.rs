@@ -62,13 +62,13 @@ async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingI
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
     let fetch = async |one: Client| if all { one.once().pending_and_ended().await } else { one.once().pending().await };
     let responses = join_all(nodes.map(fetch)).await;
-    let (mut all_requests, mut answered, mut last_error) = (BTreeMap::new(), false, None);
+    let (mut merged, mut answered, mut last_error) = (BTreeMap::new(), false, None);
     for response in responses {
         match response {
             Ok(pending) => {
                 answered = true;
                 for one in pending {
-                    all_requests.entry((one.expires_at, one.request_id)).or_insert(one);
+                    merged.entry((one.expires_at, one.request_id)).or_insert(one);
                 }
             }
             Err(error) => last_error = Some(error),
@@ -77,7 +77,7 @@ async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingI
     if let Some(error) = last_error.filter(|_| !answered) {
         return Err(error.into());
     }
-    Ok(all_requests.into_values().collect())
+    Ok(merged.into_values().collect())
 }
 
 fn line(p: &PendingInfo, now: UnixMillis) -> String {

@@ -89,15 +89,15 @@ async fn write(source: &LogSource, out: &Path) -> anyhow::Result<u64> {
         .into());
     }
     let mut entries = Vec::new();
-    let mut too_large = Ok(());
+    let mut append_result = Ok(());
     client
         .read_log(checkpoint.size, |entry| {
-            if too_large.is_ok() {
-                too_large = append_entry(&mut entries, &entry);
+            if append_result.is_ok() {
+                append_result = append_entry(&mut entries, &entry);
             }
         })
         .await?;
-    too_large?;
+    append_result?;
     let dir = out.join(info.node.as_str());
     private_dir(&dir, false)?;
     private_file(&dir.join(ENTRIES_FILE), &entries).context("cannot write the exported audit log")?;

@@ -22,8 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// refused, because she operates the client. A 2600 USDC transfer is then rejected.
 pub async fn run(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
-    let params = |nonce, whole| -> anyhow::Result<RequestParams> {
-        let payload = sign::usdc_transfer(nonce, whole)?;
+    let params = |nonce, usdc_amount| -> anyhow::Result<RequestParams> {
+        let payload = sign::usdc_transfer(nonce, usdc_amount)?;
         Ok(RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))
     };
     let large = client.sign_intent(params(20, 2_500)?)?;
@@ -67,7 +67,11 @@ pub fn approver_key(tour: &Tour, approver: &str) -> PathBuf {
 /// Checks that the request is pending approval, and returns which approvals are missing.
 pub async fn expect_pending(client: &Client, intent: &SignedIntent) -> anyhow::Result<String> {
     let refused = expect_refusal(client, intent).await?;
-    ensure!(refused.reason == Reason::ApprovalsRequired, "the request was refused for an unexpected reason: {}", refused.reason.as_str());
+    ensure!(
+        refused.reason == Reason::ApprovalsRequired,
+        "the request was refused for an unexpected reason: {}",
+        refused.reason.as_str()
+    );
     refused.metadata.get("missing_1").cloned().context("the answer does not say what is missing")
 }
 

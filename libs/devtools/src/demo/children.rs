@@ -17,21 +17,21 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("fast is not a threshold key") };
     let chain_code = chain_code.context("fast has no chain code")?;
     let child = crosscheck::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
-    let by_fast = sign_with_child(client, &fast.name, &path, &child).await?;
+    let fast_rule = sign_with_child(client, &fast.name, &path, &child).await?;
 
     let (tap, tap_line) = create(client, "tap", Scheme::Taproot, Purpose::Message).await?;
     let xpub = tap.xpub().context("tap has no extended public key")?;
     let output = crosscheck::taproot_child(xpub, path.steps())?;
-    let by_tap = sign_with_child(client, &tap.name, &path, &output).await?;
+    let tap_rule = sign_with_child(client, &tap.name, &path, &output).await?;
     Ok(vec![
         format!("fast {path}: {}, which curve25519-dalek computes too", hex::encode(&child)),
-        format!("PERMITTED by rule {by_fast}, verified by AWS-LC under that child"),
+        format!("PERMITTED by rule {fast_rule}, verified by AWS-LC under that child"),
         tap_line,
         format!(
             "tap {path}: {}, the output that libsecp256k1 computes too",
             taproot_address(&output, BitcoinNetwork::Main)?
         ),
-        format!("PERMITTED by rule {by_tap}, verified by libsecp256k1 as BIP-340 under that output's key"),
+        format!("PERMITTED by rule {tap_rule}, verified by libsecp256k1 as BIP-340 under that output's key"),
     ])
 }
 

@@ -10,8 +10,8 @@ use tally_domain::{Reason, Scope};
 pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
-    let at_another = client.pinned(1).context("there is no second node")?;
-    let frozen = at_another.freeze(&client.sign_intent(RequestParams::freeze(&scope)?.note("demo"))?).await?;
+    let second_node = client.pinned(1).context("there is no second node")?;
+    let frozen = second_node.freeze(&client.sign_intent(RequestParams::freeze(&scope)?.note("demo"))?).await?;
     let by = &frozen.freeze.name.by;
     ensure!(frozen.told.waiting.is_empty(), "{:?} have not acknowledged the freeze", frozen.told.waiting);
 
@@ -22,7 +22,11 @@ pub async fn frozen(tour: &Tour) -> StepReport {
         Err(other) => return Err(other).context("expected FROZEN"),
         Ok(_) => bail!("a frozen key signed"),
     };
-    ensure!(refused.reason == Reason::Frozen, "expected FROZEN, but the request was refused with {}", refused.reason.as_str());
+    ensure!(
+        refused.reason == Reason::Frozen,
+        "expected FROZEN, but the request was refused with {}",
+        refused.reason.as_str()
+    );
     ensure!(client.key(&hot.name).await?.state == "frozen", "the key is not shown as frozen");
     let mut lines = vec![format!(
         "{scope} is frozen by {by}, {} other nodes acknowledge it; node-1 responds DENIED {}",

@@ -41,7 +41,10 @@ pub async fn run(tour: &Tour) -> StepReport {
     }
     ensure!(signed == VENDOR_DAILY_LIMIT, "{signed} USDC were signed, the limit is {VENDOR_DAILY_LIMIT}");
     let (limit, times) = refused.first_key_value().context("nothing was refused")?;
-    ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "expected only vendor-usdc-day to be exceeded: {refused:?}");
+    ensure!(
+        limit == "vendor-usdc-day" && refused.len() == 1,
+        "expected only vendor-usdc-day to be exceeded: {refused:?}"
+    );
     let mut lines = vec![
         format!(
             "{TRANSFER_COUNT} transfers of {TRANSFER_AMOUNT} USDC through {SIGNERS} leaders concurrently: {signed} \

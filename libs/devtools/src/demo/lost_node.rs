@@ -137,16 +137,16 @@ async fn sign_at_new_node(new: &Client, hot: &KeyInfo) -> anyhow::Result<String>
 /// key if and only if their public shares do.
 async fn check_old_share_useless(survivor: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let mut shares = Vec::new();
-    let take = |entry: Vec<u8>| match Event::from_entry(&entry).map(|event| event.body) {
+    let collect_public_shares = |entry: Vec<u8>| match Event::from_entry(&entry).map(|event| event.body) {
         Ok(EventBody::KeyActive { certificate }) => {
-            shares.extend(certificate.claimed().map(|record| record.public_shares))
+            shares.extend(certificate.unverified_record().map(|record| record.public_shares))
         }
         Ok(EventBody::EpochActive { certificate }) => {
-            shares.extend(certificate.claimed().map(|vote| vote.record.public_shares))
+            shares.extend(certificate.unverified_vote().map(|vote| vote.record.public_shares))
         }
         _ => {}
     };
-    survivor.read_log(survivor.checkpoint().await?.size, take).await?;
+    survivor.read_log(survivor.checkpoint().await?.size, collect_public_shares).await?;
     let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else {
         bail!("the audit log does not contain exactly two epochs")
     };

@@ -39,7 +39,8 @@ impl Receiver {
         let url =
             format!("http://{}/events", listener.local_addr().context("cannot determine the receiver's address")?);
         let mut bytes = [0; 32];
-        getrandom::fill(&mut bytes).map_err(|_| anyhow::anyhow!("cannot get random bytes from the operating system"))?;
+        getrandom::fill(&mut bytes)
+            .map_err(|_| anyhow::anyhow!("cannot get random bytes from the operating system"))?;
         let secret = format!("whsec_{}", base64::engine::general_purpose::STANDARD.encode(bytes));
         let webhook = Arc::new(Webhook::new(&secret)?);
         let (sender, events) = mpsc::channel(QUEUE_CAPACITY);

@@ -65,7 +65,7 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
             };
             draft.add_attestation(&attestation.sign(&engine).encode_to_vec())?;
         }
-        Ok(draft.seal(client.profile())?)
+        Ok(draft.sign(client.profile())?)
     };
     let (unscored, risky, harmless) = (with_score(None)?, with_score(Some(91))?, with_score(Some(12))?);
     let mut lines = Vec::new();
@@ -73,13 +73,13 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         [("no score", &unscored, Reason::StatementMissing), ("score 91", &risky, Reason::PolicyDenied)]
     {
         let refused = expect_refusal(&client, intent).await?;
-        let fact = |name: &str| refused.metadata.get(name).map_or("", String::as_str);
-        ensure!((refused.reason, fact("rule")) == (reason, "retail-risk"), "with {label}: {refused:?}");
+        let metadata_value = |name: &str| refused.metadata.get(name).map_or("", String::as_str);
+        ensure!((refused.reason, metadata_value("rule")) == (reason, "retail-risk"), "with {label}: {refused:?}");
         lines.push(format!(
             "250 USDC with {label}: DENIED {} by rule {}: {}",
             reason.as_str(),
-            fact("rule"),
-            fact("condition")
+            metadata_value("rule"),
+            metadata_value("condition")
         ));
     }
     let signed = client.sign(&harmless).await?;
@@ -90,18 +90,18 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
 
 /// Receives all of the demo's events so far, up to the last event of these requests.
 async fn receive_events(receiver: &mut Receiver, requests: &[String]) -> StepReport {
-    let (mut count, mut ours) = (0, Vec::new());
-    while ours.len() < EXPECTED_EVENTS.len() {
+    let (mut count, mut request_events) = (0, Vec::new());
+    while request_events.len() < EXPECTED_EVENTS.len() {
         let next = tokio::time::timeout(EVENT_TIMEOUT, receiver.events.recv()).await.ok().flatten();
         let event = next.with_context(|| format!("only {count} events have arrived with a good signature"))?;
         ensure!(!event.to_string().contains(CARD), "the card number is in an event");
         count += 1;
         let request = event.pointer("/data/request").and_then(Value::as_str);
         if requests.iter().any(|id| Some(id.as_str()) == request) {
-            ours.push(event);
+            request_events.push(event);
         }
     }
-    let kinds: Vec<_> = ours.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
+    let kinds: Vec<_> = request_events.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
     ensure!(kinds == EXPECTED_EVENTS, "the webhook received {kinds:?}");
     let names: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
     Ok(vec![
@@ -109,6 +109,6 @@ async fn receive_events(receiver: &mut Receiver, requests: &[String]) -> StepRep
             "a webhook has checked the signatures of all {count} events of node-1 so far; of these three requests:"
         ),
         names.join(", "),
-        ours.last().map(notice::line).unwrap_or_default(),
+        request_events.last().map(notice::line).unwrap_or_default(),
     ])
 }

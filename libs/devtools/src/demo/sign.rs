@@ -47,7 +47,11 @@ pub async fn message(tour: &Tour) -> StepReport {
 /// Checks that a transfer above the rule's amount is denied.
 pub async fn over_amount(tour: &Tour) -> StepReport {
     let refused = refusal(tour, usdc_transfer(2, 5_000)?).await?;
-    ensure!(refused.reason == Reason::PolicyDenied, "the request was denied for an unexpected reason: {}", refused.reason.as_str());
+    ensure!(
+        refused.reason == Reason::PolicyDenied,
+        "the request was denied for an unexpected reason: {}",
+        refused.reason.as_str()
+    );
     let (rule, condition) = (metadata_value(&refused, "rule"), metadata_value(&refused, "condition"));
     ensure!(rule.contains("payouts-small"), "the answer does not name the rule payouts-small: {:?}", refused.metadata);
     ensure!(condition.contains("1000"), "the answer does not show the amount's condition: {:?}", refused.metadata);
@@ -57,9 +61,13 @@ pub async fn over_amount(tour: &Tour) -> StepReport {
 /// Checks that call data that the nodes cannot decode is denied.
 pub async fn opaque_call(tour: &Tour) -> StepReport {
     let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
-    ensure!(refused.reason == Reason::TxOpaque, "the request was denied for an unexpected reason: {}", refused.reason.as_str());
-    let facts: Vec<_> = refused.metadata.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-    Ok(vec![format!("DENIED {}", refused.reason.as_str()), facts.join(", ")])
+    ensure!(
+        refused.reason == Reason::TxOpaque,
+        "the request was denied for an unexpected reason: {}",
+        refused.reason.as_str()
+    );
+    let metadata: Vec<_> = refused.metadata.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+    Ok(vec![format!("DENIED {}", refused.reason.as_str()), metadata.join(", ")])
 }
 
 /// Repeats a request at every signer, then reuses its request ID with different content.
@@ -77,7 +85,11 @@ pub async fn retry(tour: &Tour) -> StepReport {
         Some(id),
     );
     let conflict = conflict.await?;
-    ensure!(conflict.reason == Reason::RequestIdConflict, "expected REQUEST_ID_CONFLICT, but the request was refused with {}", conflict.reason.as_str());
+    ensure!(
+        conflict.reason == Reason::RequestIdConflict,
+        "expected REQUEST_ID_CONFLICT, but the request was refused with {}",
+        conflict.reason.as_str()
+    );
     Ok(vec![
         format!("request {id}: the same signature, transaction and quorum certificate from every node"),
         format!("with 251 instead of 250: REFUSED {}", conflict.reason.as_str()),
@@ -121,13 +133,13 @@ pub fn verify_permitted(
 }
 
 /// A USDC transfer to the vendor.
-pub fn usdc_transfer(nonce: u64, whole: u128) -> anyhow::Result<Vec<u8>> {
-    usdc_to(VENDOR, nonce, whole)
+pub fn usdc_transfer(nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
+    usdc_to(VENDOR, nonce, usdc_amount)
 }
 
 /// A USDC transfer.
-pub fn usdc_to(to: &str, nonce: u64, whole: u128) -> anyhow::Result<Vec<u8>> {
-    to_usdc(nonce, erc20_transfer_input(parse_evm_address(to)?, amount(whole * u128::from(USDC_UNIT))))
+pub fn usdc_to(to: &str, nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
+    to_usdc(nonce, erc20_transfer_input(parse_evm_address(to)?, amount(usdc_amount * u128::from(USDC_UNIT))))
 }
 
 fn to_usdc(nonce: u64, input: Vec<u8>) -> anyhow::Result<Vec<u8>> {
@@ -168,7 +180,9 @@ async fn expect_refusal(client: &Client, params: RequestParams, id: Option<Reque
     match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
         Err(other) => Err(other.into()),
-        Ok(signed) => bail!("the request should have been refused, but it was signed, permitted by rule {}", signed.rule),
+        Ok(signed) => {
+            bail!("the request should have been refused, but it was signed, permitted by rule {}", signed.rule)
+        }
     }
 }
 

@@ -36,10 +36,17 @@ pub async fn run(tour: &Tour) -> StepReport {
     let full = reveal(client, &domain, &card_token, Form::Full, "refund").await?;
     ensure!(masked == "************4242" && full == CARD, "the revealed card number differs from the tokenized one");
     lines.push(format!("found by its number; revealed as {masked} for support, and in full for a refund"));
-    let none = refusal(reveal(client, &domain, &card_token, Form::Full, "").await)?;
-    let wrong = refusal(reveal(client, &domain, &card_token, Form::Full, "support").await)?;
-    ensure!((none, wrong) == (Reason::PurposeRequired, Reason::PolicyDenied), "{none:?} {wrong:?}");
-    lines.push(format!("without a purpose: {}; in full for support: {}", none.as_str(), wrong.as_str()));
+    let no_purpose_reason = refusal(reveal(client, &domain, &card_token, Form::Full, "").await)?;
+    let wrong_purpose_reason = refusal(reveal(client, &domain, &card_token, Form::Full, "support").await)?;
+    ensure!(
+        (no_purpose_reason, wrong_purpose_reason) == (Reason::PurposeRequired, Reason::PolicyDenied),
+        "{no_purpose_reason:?} {wrong_purpose_reason:?}"
+    );
+    lines.push(format!(
+        "without a purpose: {}; in full for support: {}",
+        no_purpose_reason.as_str(),
+        wrong_purpose_reason.as_str()
+    ));
 
     change_domain(client, &domain, DomainChange::Rotate(RotatedKey::Data)).await?;
     wait_for_rotations(client, &domain, false).await?;
@@ -53,11 +60,11 @@ pub async fn run(tour: &Tour) -> StepReport {
     let delete = RequestParams::tokens(domain.clone(), "", Call::Delete { token: card_token.clone() });
     client.delete_token(&client.sign_intent(delete)?, None).await?;
     change_domain(client, &domain, DomainChange::Shred).await?;
-    let left = wait_for_rotations(client, &domain, true).await?;
-    let destroyed = left.keys.iter().filter(|key| key.state == "destroyed").count();
-    let gone = refusal(reveal(client, &domain, &card_token, Form::Full, "refund").await)?;
-    ensure!(gone == Reason::TokenShredded, "{gone:?}");
-    lines.push(format!("deleted and shredded: {}, {destroyed} old keys destroyed", gone.as_str()));
+    let shredded_domain = wait_for_rotations(client, &domain, true).await?;
+    let destroyed = shredded_domain.keys.iter().filter(|key| key.state == "destroyed").count();
+    let deleted_reason = refusal(reveal(client, &domain, &card_token, Form::Full, "refund").await)?;
+    ensure!(deleted_reason == Reason::TokenShredded, "{deleted_reason:?}");
+    lines.push(format!("deleted and shredded: {}, {destroyed} old keys destroyed", deleted_reason.as_str()));
 
     let (files, (pages, counted)) = (search::files(&dir)?, search::metrics(&dir).await?);
     ensure!(counted, "no node's metrics count the Tokenize call");

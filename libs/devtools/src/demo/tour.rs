@@ -182,7 +182,7 @@ impl Tour {
     /// Leaves the nodes running, and returns the output of `hints`.
     pub fn keep_running(self, hints: impl FnOnce(&Client) -> String) -> anyhow::Result<String> {
         let (cluster, client) = self.running.context("no node is running")?;
-        cluster.release();
+        cluster.detach();
         Ok(hints(&client))
     }
 
@@ -268,7 +268,10 @@ pub async fn create(
     let KeyBacking::Threshold { scheme: actual_scheme, threshold, .. } = &key.backing else {
         bail!("no threshold key was made")
     };
-    ensure!(*actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold, "the new key does not have the requested scheme, purpose and threshold");
+    ensure!(
+        *actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold,
+        "the new key does not have the requested scheme, purpose and threshold"
+    );
     ensure!(key.state == "active", "the key is {} and not active", key.state);
     let public = key.evm_address.clone().unwrap_or_else(|| hex::encode(&key.public_key));
     let seconds = start_time.elapsed().as_secs_f64();

@@ -29,7 +29,11 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     crosscheck::verify(honest.intent(), &signed)?;
     let id = signed.transaction_id.context("the transaction is not complete")?;
     let refused = expect_refusal(client, &stolen).await?;
-    ensure!(refused.reason == Reason::TxUnsafe, "expected TX_UNSAFE, but the request was refused with {}", refused.reason.as_str());
+    ensure!(
+        refused.reason == Reason::TxUnsafe,
+        "expected TX_UNSAFE, but the request was refused with {}",
+        refused.reason.as_str()
+    );
     Ok(vec![
         facts,
         format!("PERMITTED by rule {}: {} signatures, ready to send as {id}", signed.rule, signed.signatures.len()),

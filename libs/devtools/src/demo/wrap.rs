@@ -42,7 +42,11 @@ pub async fn run(tour: &Tour) -> StepReport {
         Err(other) => return Err(other.into()),
         Ok(_) => bail!("the data key was unwrapped with the wrong context"),
     };
-    ensure!(wrong == Reason::BlobTampered, "expected BLOB_TAMPERED, but the request was refused with {}", wrong.as_str());
+    ensure!(
+        wrong == Reason::BlobTampered,
+        "expected BLOB_TAMPERED, but the request was refused with {}",
+        wrong.as_str()
+    );
     let first = KekNumber(1);
     let pending = change_kek(client, &vault, KekChange::Destroy(first, DAY_SECONDS)).await?;
     let cancelled = change_kek(client, &vault, KekChange::Cancel(first)).await?;

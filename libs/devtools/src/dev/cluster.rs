@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Leaves the nodes running; `tally dev down` finds them.
-    pub fn release(mut self) {
+    pub fn detach(mut self) {
         self.nodes.clear();
     }
 

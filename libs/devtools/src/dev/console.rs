@@ -38,8 +38,12 @@ pub fn configure(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
     let party = Arc::new(RelyingParty { id: RP_ID.into(), consoles: Default::default(), consoles_needed: 1 });
     for name in APPROVERS {
         let key = keyfile::create(&dir.join(TRIAL_KEYS).join(format!("{name}.key")), Scheme::Ed25519)?.verifying_key();
-        let passkey =
-            Passkey { id: format!("trial-{name}").into(), key: key.into(), synced: false, party: party.clone() };
+        let passkey = Passkey {
+            id: format!("trial-{name}").into(),
+            key: key.into(),
+            synced: false,
+            relying_party: party.clone(),
+        };
         parts.extend([
             "\n".into(),
             EnrolledPasskey { user: name.parse()?, admin: true, label: "trial".into(), passkey }.entry(),

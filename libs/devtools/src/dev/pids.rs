@@ -20,10 +20,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Records the running nodes, keeping those that another command started. Removes the file if none is running.
-pub fn write<'a>(dir: &Path, own: impl Iterator<Item = (&'a str, u32)>) -> anyhow::Result<()> {
+pub fn write<'a>(dir: &Path, started_here: impl Iterator<Item = (&'a str, u32)>) -> anyhow::Result<()> {
     let others = running(dir).unwrap_or_default().into_iter();
     let mut all: BTreeMap<_, _> = others.map(|node| (node.name, node.pid.as_raw_nonzero().to_string())).collect();
-    all.extend(own.map(|(name, pid)| (name.into(), pid.to_string())));
+    all.extend(started_here.map(|(name, pid)| (name.into(), pid.to_string())));
     let text: String = all.iter().map(|(name, pid)| format!("{name} {pid}\n")).collect();
     let path = dir.join(FILE);
     let result = if text.is_empty() { std::fs::remove_file(&path) } else { std::fs::write(&path, text) };

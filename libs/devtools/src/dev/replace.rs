@@ -60,7 +60,7 @@ impl Replace {
         }
         plan.admit_new_machine(&mut cluster, &|line| out.print_line(line)).await?;
         plan.start(&mut cluster, &client).await?;
-        cluster.release();
+        cluster.detach();
         let text = format!(
             "the new {node} has finished state sync and can vote. It holds no shares; for each key that had one there:\n  \
              tallyd --config node.toml --accept-repair KEY {node}    (in the directory of each node that holds one)\n  \
@@ -139,7 +139,7 @@ impl Replacement {
 
         let tls = init::node(&folder, name, &self.old.address, &self.authority, &self.module)?;
         let identity = identity(cluster.tallyd(), &config)?;
-        let seat = NodeAssignment {
+        let assignment = NodeAssignment {
             node: self.old.name.clone(),
             machine: Some((identity.clone(), tls.clone(), self.old.role)),
         };
@@ -152,7 +152,7 @@ impl Replacement {
         report(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
 
         for (other, _) in &self.others {
-            accept(cluster.tallyd(), &dir.join(other.as_str()), &seat)?;
+            accept(cluster.tallyd(), &dir.join(other.as_str()), &assignment)?;
             report(&format!("the operator of {other} has accepted it: tallyd --accept-node {name}=..."));
         }
         for (other, client) in &self.others {
@@ -191,9 +191,9 @@ impl Replacement {
     }
 }
 
-fn accept(tallyd: &Path, folder: &Path, seat: &NodeAssignment) -> anyhow::Result<()> {
+fn accept(tallyd: &Path, folder: &Path, assignment: &NodeAssignment) -> anyhow::Result<()> {
     let mut command = Command::new(tallyd);
-    command.arg("--config").arg(folder.join("node.toml")).args(["--accept-node", &seat.to_string()]);
+    command.arg("--config").arg(folder.join("node.toml")).args(["--accept-node", &assignment.to_string()]);
     let output = command.output().with_context(|| format!("cannot run {}", tallyd.display()))?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())

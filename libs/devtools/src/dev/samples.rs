@@ -77,7 +77,7 @@ fn script(address: &str) -> anyhow::Result<ScriptBuf> {
 pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Change) -> anyhow::Result<Vec<u8>> {
     let (kind, fingerprint) =
         (AddressType::default_for(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
-    let own = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
+    let derive_child = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
         let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
         let key = wallet
             .key_at(&DerivationPath::new(steps.clone())?)
@@ -94,7 +94,7 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
     };
     let (mut spent, mut inputs) = (Vec::new(), Vec::new());
     for index in 0..coins {
-        let (key, origin, script) = own([0, index])?;
+        let (key, origin, script) = derive_child([0, index])?;
         let before =
             TxIn { script_sig: number.to_le_bytes().to_vec().into(), sequence: Sequence(index), ..TxIn::default() };
         let previous = transaction(vec![before], vec![pay(COIN, script.clone())]);
@@ -112,30 +112,31 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
         }
         inputs.push(input);
     }
-    let (key, origin, change_script) = own([1, 0])?;
-    let rest = u64::from(coins) * (COIN - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - paid.iter().sum::<u64>();
+    let (key, origin, change_script) = derive_child([1, 0])?;
+    let change_satoshis = u64::from(coins) * (COIN - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - paid.iter().sum::<u64>();
     let vendors = BITCOIN_VENDORS.into_iter().zip(paid).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
     let change_script = if change == Change::Own { Ok(change_script) } else { script(UNLISTED_ADDRESS) };
-    let outputs =
-        vendors.chain([change_script.map(|change_script| pay(rest, change_script))]).collect::<anyhow::Result<_>>()?;
-    let mut marked = Output::default();
+    let outputs = vendors
+        .chain([change_script.map(|change_script| pay(change_satoshis, change_script))])
+        .collect::<anyhow::Result<_>>()?;
+    let mut change_output = Output::default();
     if kind == AddressType::P2tr {
-        marked.tap_key_origins.insert(key.into(), (Vec::new(), origin));
+        change_output.tap_key_origins.insert(key.into(), (Vec::new(), origin));
     } else {
-        marked.bip32_derivation.insert(key, origin);
+        change_output.bip32_derivation.insert(key, origin);
     }
     let unsigned = Psbt::from_unsigned_tx(transaction(spent, outputs))?;
-    Ok(Psbt { inputs, outputs: vec![Output::default(), Output::default(), marked], ..unsigned }.serialize())
+    Ok(Psbt { inputs, outputs: vec![Output::default(), Output::default(), change_output], ..unsigned }.serialize())
 }
 
 /// Pays the vendor USDC from the key's own address, under a durable nonce, and creates the vendor's token account if it
 /// is missing.
-pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
-    let own: [u8; 32] = wallet.public_key.as_slice().try_into()?;
+pub fn usdc_transfer(wallet: &Wallet, usdc_amount: u64) -> anyhow::Result<Vec<u8>> {
+    let sender: [u8; 32] = wallet.public_key.as_slice().try_into()?;
     let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);
     let tokens_of = |owner| solana::token_account(owner, &mint).context("cannot derive the Solana token account");
-    let nonce = Digest::of(&whole.to_le_bytes()).0;
-    let mut accounts = vec![own, Digest::of(&own).0, tokens_of(&own)?, tokens_of(&vendor)?, vendor, mint];
+    let nonce = Digest::of(&usdc_amount.to_le_bytes()).0;
+    let mut accounts = vec![sender, Digest::of(&sender).0, tokens_of(&sender)?, tokens_of(&vendor)?, vendor, mint];
     for program in [
         "SysvarRecentB1ockHashes11111111111111111111",
         "11111111111111111111111111111111",
@@ -147,7 +148,7 @@ pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
     // Each instruction is a program index, followed by its length-prefixed accounts and data.
     let advance_nonce = [7, 3, 1, 6, 0, 4, 4, 0, 0, 0];
     let create_if_missing = [9, 6, 0, 3, 4, 5, 7, 8, 1, 1];
-    let transfer_checked = [&[8, 4, 2, 5, 3, 0, 10, 12][..], &(whole * USDC_UNIT).to_le_bytes(), &[6]].concat();
+    let transfer_checked = [&[8, 4, 2, 5, 3, 0, 10, 12][..], &(usdc_amount * USDC_UNIT).to_le_bytes(), &[6]].concat();
     // There is one signer, and the last six of the ten accounts are read-only.
     let header = [1, 0, 6, 10];
     let parts = [

@@ -29,7 +29,7 @@ impl Edition {
     }
 
     /// The edition with this number; none when this program does not read it.
-    pub const fn of(number: u32) -> Option<Self> {
+    pub const fn from_number(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::One),
             2 => Some(Self::Two),
@@ -51,8 +51,8 @@ mod tests {
     #[test]
     fn editions_up_to_the_newest_are_accepted_and_later_ones_rejected() {
         for number in 1..=Edition::NEWEST.number() {
-            assert_eq!(Edition::of(number).map(Edition::number), Some(number));
+            assert_eq!(Edition::from_number(number).map(Edition::number), Some(number));
         }
-        assert_eq!((Edition::of(0), Edition::of(Edition::NEWEST.number() + 1)), (None, None));
+        assert_eq!((Edition::from_number(0), Edition::from_number(Edition::NEWEST.number() + 1)), (None, None));
     }
 }

@@ -22,9 +22,9 @@ pub struct BadName {
 }
 
 fn checked(what: &'static str, given: &str) -> Result<String, BadName> {
-    let fits = (1..=NAME_MAX_BYTES).contains(&given.len());
-    let plain = given.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
-    if fits && plain {
+    let has_valid_length = (1..=NAME_MAX_BYTES).contains(&given.len());
+    let has_valid_chars = given.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
+    if has_valid_length && has_valid_chars {
         Ok(given.to_owned())
     } else {
         Err(BadName { what, given: given.chars().take(NAME_MAX_BYTES).collect() })

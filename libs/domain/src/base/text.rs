@@ -36,16 +36,16 @@ pub enum NotText {
 pub fn read(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     // UTF-32 is checked first, because its byte-order mark starts with that of UTF-16.
     if let Some(rest) = bytes.strip_prefix(&[0xff, 0xfe, 0, 0]) {
-        return units(rest, "UTF-32", u32::from_le_bytes, char::from_u32).map(Cow::Owned);
+        return decode_utf32(rest, "UTF-32", u32::from_le_bytes, char::from_u32).map(Cow::Owned);
     }
     if let Some(rest) = bytes.strip_prefix(&[0, 0, 0xfe, 0xff]) {
-        return units(rest, "UTF-32", u32::from_be_bytes, char::from_u32).map(Cow::Owned);
+        return decode_utf32(rest, "UTF-32", u32::from_be_bytes, char::from_u32).map(Cow::Owned);
     }
     if let Some(rest) = bytes.strip_prefix(&[0xff, 0xfe]) {
-        return utf16(rest, u16::from_le_bytes).map(Cow::Owned);
+        return decode_utf16(rest, u16::from_le_bytes).map(Cow::Owned);
     }
     if let Some(rest) = bytes.strip_prefix(&[0xfe, 0xff]) {
-        return utf16(rest, u16::from_be_bytes).map(Cow::Owned);
+        return decode_utf16(rest, u16::from_be_bytes).map(Cow::Owned);
     }
     let rest = strip_bom(bytes);
     match std::str::from_utf8(rest) {
@@ -71,7 +71,7 @@ fn is_utf16_without_bom(bytes: &[u8]) -> bool {
     !pairs.is_empty() && (zeros(|[a, b]| (*a, *b)) || zeros(|[a, b]| (*b, *a)))
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     let broken = |text: &str| NotText::Broken { line: line(text.as_bytes()), encoding: "UTF-16" };
@@ -81,7 +81,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     if rest.is_empty() { Ok(text) } else { Err(broken(&text)) }
 }
 
-fn units(
+fn decode_utf32(
     bytes: &[u8],
     encoding: &'static str,
     unit: fn([u8; 4]) -> u32,

@@ -192,5 +192,5 @@ impl BundleCertificate {
 
 /// Whether these voters can activate a bundle. Any two such sets share an honest node that remembers its one vote.
 pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
-    Quorum::of(roster).reached(voters)
+    Quorum::for_roster(roster).reached(voters)
 }

@@ -56,7 +56,7 @@ impl Quorum {
     }
 
     /// A quorum of all nodes of a roster: witnesses vote as signers do.
-    pub fn of(roster: &Roster) -> Self {
+    pub fn for_roster(roster: &Roster) -> Self {
         Self::new(roster.nodes.iter().map(|n| n.name.clone()).collect(), roster.tolerance)
     }
 
@@ -83,7 +83,7 @@ impl Quorum {
 
 impl From<&Roster> for Quorum {
     fn from(roster: &Roster) -> Self {
-        Self::of(roster)
+        Self::for_roster(roster)
     }
 }
 

@@ -32,12 +32,12 @@ pub struct Start {
 
 impl Start {
     /// The start in which a boot certificate was made.
-    pub fn of(cert: &BootCert) -> Self {
-        Self::of_key(cert.incarnation, &cert.boot_key)
+    pub fn from_boot_cert(cert: &BootCert) -> Self {
+        Self::from_boot_key(cert.incarnation, &cert.boot_key)
     }
 
     /// The start with this boot key.
-    pub fn of_key(incarnation: Incarnation, boot_key: &VerifyingKey) -> Self {
+    pub fn from_boot_key(incarnation: Incarnation, boot_key: &VerifyingKey) -> Self {
         Self { incarnation, key: Digest::of(boot_key.to_string().as_bytes()) }
     }
 }

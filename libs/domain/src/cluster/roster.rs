@@ -126,7 +126,7 @@ impl RosterClient {
     /// # Errors
     /// As [`Intent::open`].
     pub fn verify_intent(&self, envelope: &Envelope) -> Result<Intent, BadIntent> {
-        if !self.is_by_operator(envelope, intent::PAYLOAD_TYPE) {
+        if !self.is_signed_by_console_user(envelope, intent::PAYLOAD_TYPE) {
             return Intent::open(envelope, &self.intent_key);
         }
         // A console can make a passkey sign anything, so only freezes and vetoes are accepted.
@@ -144,13 +144,13 @@ impl RosterClient {
     /// # Errors
     /// As [`Cancellation::verify`].
     pub fn verify_cancellation(&self, envelope: &Envelope) -> Result<Cancellation, BadCancellation> {
-        match self.is_by_operator(envelope, CANCELLATION_TYPE) {
-            true => Cancellation::read_checked(envelope),
+        match self.is_signed_by_console_user(envelope, CANCELLATION_TYPE) {
+            true => Cancellation::read_unverified(envelope),
             false => Cancellation::verify(envelope, &self.intent_key),
         }
     }
 
-    fn is_by_operator(&self, envelope: &Envelope, payload_type: &str) -> bool {
+    fn is_signed_by_console_user(&self, envelope: &Envelope, payload_type: &str) -> bool {
         self.operators.iter().any(|passkey| passkey.has_signed(envelope, payload_type))
     }
 }
@@ -198,7 +198,7 @@ impl Roster {
 
     /// The maximum number of nodes that a quorum certificate could omit, over all of this cluster's rosters.
     pub fn max_spare(&self) -> usize {
-        self.history().filter_map(|roster| Quorum::of(roster).spare()).max().unwrap_or(0)
+        self.history().filter_map(|roster| Quorum::for_roster(roster).spare()).max().unwrap_or(0)
     }
 
     /// The most nodes that this cluster has ever had, which bounds the number of votes in a quorum certificate.
@@ -208,7 +208,7 @@ impl Roster {
 
     /// Whether it has a node of this name with this identity key.
     pub fn has_machine(&self, node: &RosterNode) -> bool {
-        self.node(&node.name).is_some_and(|own| own.identity == node.identity)
+        self.node(&node.name).is_some_and(|listed| listed.identity == node.identity)
     }
 
     /// The node of that name.

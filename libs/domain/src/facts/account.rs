@@ -147,7 +147,7 @@ impl Agent {
         let digits: String = member.chars().filter(char::is_ascii_alphanumeric).collect();
         match names::system_of(country, &digits) {
             Some(system) => Self::clearing(system, member),
-            None => Self::clearing("X", member).map(|known| Self(known.0.replacen('X', "", 1))),
+            None => Self::clearing("X", member).map(|placeholder| Self(placeholder.0.replacen('X', "", 1))),
         }
     }
 
@@ -170,7 +170,7 @@ impl Agent {
     }
 
     /// Identifies a bank by both its BIC and its clearing number.
-    pub fn both(bic: &Self, clearing: &Self) -> Self {
+    pub fn with_bic_and_clearing(bic: &Self, clearing: &Self) -> Self {
         Self(format!("{bic}+{clearing}"))
     }
 
@@ -178,7 +178,7 @@ impl Agent {
     fn parse(text: &str) -> Option<Self> {
         let clearing = |text: &str| text.split_once(':').and_then(|(system, member)| Self::clearing(system, member));
         match text.split_once('+') {
-            Some((bic, rest)) => Some(Self::both(&Self::bic(bic)?, &clearing(rest)?)),
+            Some((bic, rest)) => Some(Self::with_bic_and_clearing(&Self::bic(bic)?, &clearing(rest)?)),
             None => clearing(text).or_else(|| Self::bic(text)),
         }
     }

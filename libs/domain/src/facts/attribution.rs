@@ -15,7 +15,7 @@ const REGISTRY: u8 = 1;
 /// unless the whole attribution is well-formed, because other trailing bytes may be input that the contract reads.
 pub fn split_attribution(input: &[u8]) -> Option<(&[u8], String)> {
     let (schema, rest) = input.strip_suffix(&MARKER)?.split_last()?;
-    let (codes, rest) = prefixed(rest)?;
+    let (codes, rest) = split_trailing_field(rest)?;
     let codes = std::str::from_utf8(codes).ok()?;
     let is_code = |code: &str| !code.is_empty() && code.bytes().all(|b| b.is_ascii_graphic());
     if !codes.split(',').all(is_code) {
@@ -24,7 +24,7 @@ pub fn split_attribution(input: &[u8]) -> Option<(&[u8], String)> {
     match *schema {
         CANONICAL => Some((rest, codes.into())),
         REGISTRY => {
-            let (chain, rest) = prefixed(rest)?;
+            let (chain, rest) = split_trailing_field(rest)?;
             let chain = chain.iter().try_fold(0_u64, |id, byte| id.checked_mul(256)?.checked_add((*byte).into()))?;
             let (call, registry) = rest.split_last_chunk::<20>()?;
             let mut text = format!("{codes} of registry 0x");
@@ -40,7 +40,7 @@ pub fn split_attribution(input: &[u8]) -> Option<(&[u8], String)> {
 }
 
 /// Splits off the field at the end. Its last byte is its length.
-fn prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_trailing_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_last()?;
     let (rest, part) = rest.split_at_checked(rest.len().checked_sub(usize::from(*length))?)?;
     Some((part, rest))

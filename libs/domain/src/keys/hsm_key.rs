@@ -113,7 +113,7 @@ impl HsmKeyRecord {
 
     /// The object ID of a signing key in its home node's HSM.
     pub fn object(&self) -> ObjectId {
-        ObjectId::of(&self.name, &self.request_id)
+        ObjectId::derive(&self.name, &self.request_id)
     }
 
     /// The canonical bytes, which nodes sign.

@@ -14,7 +14,7 @@ pub struct ObjectId(pub [u8; 16]);
 impl ObjectId {
     /// Derives the ID for one key creation. It includes the request ID, so a retry finds the key from its first attempt
     /// and never another request's key.
-    pub fn of(key: &KeyName, request: &RequestId) -> Self {
+    pub fn derive(key: &KeyName, request: &RequestId) -> Self {
         let d = TaggedHash::new("tally/v1/signing-key").field(key.as_str().as_bytes()).field(&request.0).finish();
         let mut id = [0; 16];
         id.iter_mut().zip(d.0).for_each(|(to, from)| *to = from);

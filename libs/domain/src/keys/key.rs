@@ -142,12 +142,12 @@ impl KeyRecord {
     }
 
     /// Whether both records have the same signer sets.
-    pub fn has_signers_of(&self, other: &Self) -> bool {
+    pub fn has_same_signer_sets(&self, other: &Self) -> bool {
         self.threshold == other.threshold && self.participants.iter().all(|node| other.participants.contains(node))
     }
 
     /// The number of holders needed to intersect every signer set: n - t + 1.
-    pub fn blocking_set(&self) -> usize {
+    pub fn blocking_set_size(&self) -> usize {
         usize::from(self.threshold.n() - self.threshold.t()) + 1
     }
 
@@ -179,7 +179,7 @@ impl KeyRecord {
 
 impl KeyCertificate {
     /// Returns the first record without verifying any signature.
-    pub fn claimed(&self) -> Option<KeyRecord> {
+    pub fn unverified_record(&self) -> Option<KeyRecord> {
         KeyRecord::from_bytes(&self.signed_records.first()?.signed.as_ref()?.payload).ok()
     }
 

@@ -119,7 +119,7 @@ impl Approval {
     ///
     /// # Errors
     /// [`BadApproval::NotCanonical`].
-    pub fn read_checked(envelope: &Envelope) -> Result<Self, BadApproval> {
+    pub fn read_unverified(envelope: &Envelope) -> Result<Self, BadApproval> {
         Self::read(&envelope.payload)
     }
 

@@ -74,7 +74,7 @@ impl Cancellation {
     ///
     /// # Errors
     /// [`BadCancellation::NotCanonical`].
-    pub fn read_checked(envelope: &Envelope) -> Result<Self, BadCancellation> {
+    pub fn read_unverified(envelope: &Envelope) -> Result<Self, BadCancellation> {
         Self::read(&envelope.payload)
     }
 

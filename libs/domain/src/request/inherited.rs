@@ -31,12 +31,12 @@ pub struct InheritedRequest {
     /// Attempts that may still complete, with their signers.
     pub attempts: BTreeSet<(Attempt, Vec<NodeName>)>,
     /// The rejection or cancellation that permanently stops the request.
-    pub objection: Option<Objection>,
+    pub objection: Option<RejectionOrCancellation>,
 }
 
 /// An approver's rejection, or the client's cancellation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Objection {
+pub struct RejectionOrCancellation {
     /// The approver, or `None` for a cancellation.
     pub rejected_by: Option<ApproverName>,
     /// Encoded envelope.
@@ -137,7 +137,7 @@ impl InheritedRequest {
             intent: body.intent.map(|digest| digest.try_into().map(Digest)).transpose().ok()?,
             completed: body.completed,
             attempts: body.attempts.iter().map(attempt).collect::<Option<_>>()?,
-            objection: body.objection.map(|envelope| Objection { rejected_by, envelope }),
+            objection: body.objection.map(|envelope| RejectionOrCancellation { rejected_by, envelope }),
         })
     }
 }

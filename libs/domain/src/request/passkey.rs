@@ -69,7 +69,7 @@ pub struct Passkey {
     /// Whether it may be copied to other devices.
     pub synced: bool,
     /// The relying party that it belongs to.
-    pub party: Arc<RelyingParty>,
+    pub relying_party: Arc<RelyingParty>,
 }
 
 /// Why a passkey's signature is rejected.
@@ -79,8 +79,10 @@ pub enum BadAssertion {
     #[error("the passkey's response is malformed")]
     Form,
     /// It signs a different challenge.
-    #[error("the passkey signed a different challenge than the one for this operation: reload the console and sign \
-         again")]
+    #[error(
+        "the passkey signed a different challenge than the one for this operation: reload the console and sign \
+         again"
+    )]
     Challenge,
     /// It comes from a console that the bundle does not list, or twice from one console.
     #[error("the passkey was used at a console that console.toml does not list, or twice at the same console")]
@@ -89,8 +91,10 @@ pub enum BadAssertion {
     #[error("the passkey was used in a cross-origin frame")]
     Frame,
     /// For another relying party.
-    #[error("the passkey is for another `rp_id` (WebAuthn domain): use a passkey that was enrolled for this \
-         cluster's console")]
+    #[error(
+        "the passkey is for another `rp_id` (WebAuthn domain): use a passkey that was enrolled for this \
+         cluster's console"
+    )]
     Party,
     /// User presence or user verification (PIN or biometrics) is missing.
     #[error("the device did not verify its user: set up a PIN, face recognition or a fingerprint on it")]
@@ -114,9 +118,12 @@ impl Passkey {
         let decoded = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
         let decoded = decoded.filter(|decoded| (1..=CONSOLES_NEEDED_MAX).contains(&decoded.assertions.len()));
         let PasskeySignature { assertions, batch } = decoded.ok_or(BadAssertion::Form)?;
-        let own = content_digest(envelope);
-        let challenge =
-            if batch.is_empty() { own } else { challenge_if_in_batch(&batch, own, &envelope.payload_type)? };
+        let envelope_digest = content_digest(envelope);
+        let challenge = if batch.is_empty() {
+            envelope_digest
+        } else {
+            challenge_if_in_batch(&batch, envelope_digest, &envelope.payload_type)?
+        };
         let consoles = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
         let consoles = consoles.collect::<Result<BTreeSet<_>, _>>()?;
         if consoles.len() == assertions.len() { Ok(consoles.len()) } else { Err(BadAssertion::Origin) }
@@ -143,11 +150,12 @@ impl Passkey {
         if given != URL_SAFE_NO_PAD.encode(challenge) {
             return Err(BadAssertion::Challenge);
         }
-        let is_top = rest.strip_prefix(r#","crossOrigin":false"#).is_some_and(|rest| rest.starts_with(['}', ',']));
-        if !is_top && rest != "}" {
+        let is_same_origin =
+            rest.strip_prefix(r#","crossOrigin":false"#).is_some_and(|rest| rest.starts_with(['}', ',']));
+        if !is_same_origin && rest != "}" {
             return Err(BadAssertion::Frame);
         }
-        self.party
+        self.relying_party
             .consoles
             .iter()
             .find(|(_, console)| *console == origin)
@@ -160,10 +168,10 @@ impl Passkey {
             return Err(BadAssertion::Form);
         };
         let has = |flag: u8| flags & flag != 0;
-        let announced = has(HAS_EXTENSIONS) != extensions.is_empty();
-        if has(NEW_CREDENTIAL) || !announced || extensions.len() > EXTENSIONS_MAX_BYTES {
+        let extensions_match_flag = has(HAS_EXTENSIONS) != extensions.is_empty();
+        if has(NEW_CREDENTIAL) || !extensions_match_flag || extensions.len() > EXTENSIONS_MAX_BYTES {
             Err(BadAssertion::Form)
-        } else if party != Digest::of(self.party.id.as_bytes()).as_bytes() {
+        } else if party != Digest::of(self.relying_party.id.as_bytes()).as_bytes() {
             Err(BadAssertion::Party)
         } else if !has(USER_PRESENT) || !has(USER_VERIFIED) {
             Err(BadAssertion::Unverified)
@@ -193,11 +201,15 @@ impl fmt::Display for Passkey {
 
 /// Returns the challenge of a batch that contains this approval. Only approvals may be batched, because a console could
 /// hide other payloads in the list.
-fn challenge_if_in_batch(batch: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
+fn challenge_if_in_batch(
+    batch: &[Vec<u8>],
+    envelope_digest: Digest,
+    payload_type: &str,
+) -> Result<Digest, BadAssertion> {
     let digests: Option<Vec<_>> = batch.iter().map(|digest| Digest::from_slice(digest)).collect();
     let digests = digests.filter(|all| (2..=BATCH_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
     let digests = digests.filter(|_| payload_type == APPROVAL_TYPE).ok_or(BadAssertion::Form)?;
-    if digests.contains(&own) { Ok(batch_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
+    if digests.contains(&envelope_digest) { Ok(batch_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
 }
 
 /// Returns the challenge for a batch of approvals. The digests must be in ascending order.
@@ -252,7 +264,7 @@ impl ApproverKey {
                 key.verify(&signed, signature).ok().map(|()| SignatureWeight::Full)
             }
             Self::Passkey(key) => {
-                let is_enough = key.verify(envelope, signature).ok()? >= key.party.consoles_needed;
+                let is_enough = key.verify(envelope, signature).ok()? >= key.relying_party.consoles_needed;
                 Some(if is_enough { SignatureWeight::Full } else { SignatureWeight::TooFewConsoles })
             }
         }

@@ -41,7 +41,7 @@ pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Con
         return None;
     }
     if (&a.tenant, a.request_id) != (&b.tenant, b.request_id) {
-        let bucket = shared_bucket(a, b)?;
+        let bucket = overlapping_bucket(a, b)?;
         return Some(Contradiction::Bucket { bucket, requests: [a.request_id, b.request_id] });
     }
     // An attempt number is unique only among its signers. A voter outside the signer set may be asked to vote on two
@@ -53,7 +53,7 @@ pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Con
 }
 
 /// Finds a limit bucket in which two claimants reserved the same unit within a horizon of each other.
-pub fn shared_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
+pub fn overlapping_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
     if a.claimant().is_same(&b.claimant()) {
         return None;
     }

@@ -61,7 +61,7 @@ pub struct Outcome {
     pub intent_digest: Digest,
     /// The settlement status.
     pub progress: Progress,
-    /// The transaction's hash or the bank's reference; see [`Outcome::is_transaction`].
+    /// The transaction's hash or the bank's reference; see [`Outcome::is_valid_transaction_id`].
     pub transaction: String,
     /// The time of the report, by the client's clock. The latest report takes precedence.
     pub at: UnixMillis,
@@ -69,7 +69,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Whether a text can name a transaction: up to 128 letters, digits and `._:/-`. It may be empty.
-    pub fn is_transaction(text: &str) -> bool {
+    pub fn is_valid_transaction_id(text: &str) -> bool {
         text.len() <= TRANSACTION_MAX_BYTES && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:/-".contains(&b))
     }
 
@@ -94,7 +94,7 @@ impl Outcome {
     }
 
     /// Decodes an outcome without verifying its signature. Returns `None` unless the bytes are canonical and valid.
-    pub fn read_checked(envelope: &Envelope) -> Option<Self> {
+    pub fn read_unverified(envelope: &Envelope) -> Option<Self> {
         let body: OutcomeBody = decode_canonical(&envelope.payload).ok()?;
         Some(Self {
             cluster: ClusterId::parse(&body.cluster).ok()?,
@@ -103,14 +103,14 @@ impl Outcome {
             request_id: RequestId::from_slice(&body.request_id)?,
             intent_digest: Digest::from_slice(&body.intent_digest)?,
             progress: Progress::ALL.into_iter().find(|progress| *progress as u32 == body.progress)?,
-            transaction: Some(body.transaction).filter(|text| Self::is_transaction(text))?,
+            transaction: Some(body.transaction).filter(|text| Self::is_valid_transaction_id(text))?,
             at: UnixMillis(body.at_ms),
         })
     }
 
     /// Decodes an outcome, and verifies that a client in the roster signed it for its own tenant and this cluster.
     pub fn verify(envelope: &Envelope, roster: &Roster) -> Option<Self> {
-        let outcome = Self::read_checked(envelope)?;
+        let outcome = Self::read_unverified(envelope)?;
         let client = roster.client(&outcome.client)?;
         client.intent_key.verify_envelope(envelope, OUTCOME_TYPE).ok()?;
         (outcome.tenant == client.tenant && outcome.cluster == roster.cluster).then_some(outcome)

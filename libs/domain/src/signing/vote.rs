@@ -166,7 +166,7 @@ impl QuorumCertificate {
         if signers.len() != body.signers.len() || !signers.is_subset(&voters) {
             return Err(BadCertificate::SignerSetMismatch);
         }
-        if Quorum::of(roster).reached(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
+        if Quorum::for_roster(roster).reached(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
     }
 
     /// Returns the voters whose boot certificates are valid. Does not verify the votes.

@@ -14,7 +14,7 @@ fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
     let consoles =
         ["node-1", "node-2"].into_iter().zip(CONSOLES).map(|(node, console)| (node.parse().unwrap(), console.into()));
     let party = Arc::new(RelyingParty { id: "example.org".into(), consoles: consoles.collect(), consoles_needed: 2 });
-    Passkey { id: vec![1], key, synced, party }
+    Passkey { id: vec![1], key, synced, relying_party: party }
 }
 
 #[test]

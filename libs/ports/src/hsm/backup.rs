@@ -14,7 +14,7 @@ pub struct InstalledKey {
     /// The check value, of a [`HomeKey::Kek`].
     pub check_value: Option<KeyCheckValue>,
     /// The key wrapped under the transfer key, if it must be copied to a standby HSM.
-    pub transfer: Option<Vec<u8>>,
+    pub wrapped_for_standby: Option<Vec<u8>>,
 }
 
 /// A new key and its only backup copy. The copy has the two parts of `CKM_RSA_AES_KEY_WRAP`, a mechanism that few HSMs

@@ -10,7 +10,7 @@ pub struct GeneratedKek {
     pub check_value: KeyCheckValue,
     /// The KEK wrapped under the transfer key that the node's two HSMs share (AES-KW, RFC 3394), for
     /// [`super::Hsm::replicate_kek`]. `None` on a node with one HSM, which the KEK then never leaves.
-    pub transfer: Option<Vec<u8>>,
+    pub wrapped_for_standby: Option<Vec<u8>>,
 }
 
 /// Encryption parameters: the KEK, and the AAD to bind the ciphertext to.

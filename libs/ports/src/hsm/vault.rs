@@ -46,7 +46,7 @@ pub struct SealedRow {
     /// Additional authenticated data.
     pub aad: Vec<u8>,
     /// The encrypted card number.
-    pub seal: RowCiphertext,
+    pub encrypted: RowCiphertext,
 }
 
 /// The HSM operations for the card vault. Calls with more than [`ROWS_MAX`] rows are rejected.
@@ -58,7 +58,7 @@ pub trait VaultHsm {
     fn create_vault_key(&self, key: VaultKey) -> Pending<Result<Option<Vec<u8>>, HsmError>>;
 
     /// Copies a key from the primary to the standby HSM. An existing key is left unchanged.
-    fn replicate_vault_key(&self, key: VaultKey, transfer: Vec<u8>) -> Pending<Result<(), HsmError>>;
+    fn replicate_vault_key(&self, key: VaultKey, wrapped_for_standby: Vec<u8>) -> Pending<Result<(), HsmError>>;
 
     /// Destroys a key in all of the node's HSMs, and succeeds if it does not exist. Destroying a KEK-W also removes the
     /// data keys that it unwrapped.

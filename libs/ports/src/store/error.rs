@@ -79,8 +79,10 @@ pub enum Conflict {
     #[error("the bundle has been vetoed")]
     BundleVetoed,
     /// A monotonic counter would decrease.
-    #[error("a counter would decrease or is out of sequence (a start number, log position, bundle version or state \
-         sync page)")]
+    #[error(
+        "a counter would decrease or is out of sequence (a start number, log position, bundle version or state \
+         sync page)"
+    )]
     Backwards,
     /// The reservation conflicts with another one, or with this node's record of the limit bucket.
     #[error("the reservation in limit bucket {} failed: {cause}", .bucket.0)]

@@ -61,7 +61,7 @@ pub enum BackupWrite {
         /// The contents of that file.
         image: Box<KeyImage>,
         /// Versions of a KEK under this machine's transfer key.
-        transfers: Vec<(KekId, Vec<u8>)>,
+        wrapped_for_standby: Vec<(KekId, Vec<u8>)>,
     },
     /// Restores the rows of a page that the domain lacks. Higher pages must come first.
     RestorePage(KeyName, PageImage),

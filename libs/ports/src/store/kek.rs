@@ -17,7 +17,7 @@ pub enum KekWrite {
         /// The version.
         version: KekVersion,
         /// Its key wrapped under the transfer key, if the node has two HSMs.
-        transfer: Option<Vec<u8>>,
+        wrapped_for_standby: Option<Vec<u8>>,
     },
     /// Changes a version's state. Fails with [`super::Conflict::KekState`] unless it is in the state `from`.
     Change {
@@ -51,7 +51,7 @@ pub struct KekVersionRow {
     /// The version.
     pub version: KekVersion,
     /// Its key wrapped under the transfer key, if the node has two HSMs.
-    pub transfer: Option<Vec<u8>>,
+    pub wrapped_for_standby: Option<Vec<u8>>,
     /// How often it has wrapped something.
     pub wraps: u64,
 }

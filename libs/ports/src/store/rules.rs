@@ -88,8 +88,8 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
             keys::put_active(tables, name, KeyRow::active(record.clone(), *request, certificate, sealed_share, *at))
         }
         Write::Epoch(record, write) => epochs::edits(tables, record, write),
-        Write::PutHsmKey { name, record, .. } => keys::put_in_hsm(tables, name, record),
-        Write::ActivateHsmKey { name, record, .. } => keys::activate_in_hsm(tables, name, record),
+        Write::PutHsmKey { name, record, .. } => keys::put_hsm_key(tables, name, record),
+        Write::ActivateHsmKey { name, record, .. } => keys::activate_hsm_key(tables, name, record),
         Write::Retirement(name, write) => keys::retirement(tables, name, write),
         Write::Kek(write) => keys::kek(tables, write),
         Write::Freeze(write) => freezes::edits(tables, write),
@@ -97,12 +97,12 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::Approval(write) => approvals::edits(tables, write),
         Write::Bundle(write) => bundles::edits(tables, write),
         Write::CheckInterrupted { key, peer, at } => counters::interrupted(tables, key, peer, *at),
-        Write::Incarnation(next) => counters::own_start(tables, *next),
-        Write::PeerIncarnation { node, incarnation } => counters::peer_start(tables, node, *incarnation),
+        Write::Incarnation(next) => counters::own_incarnation(tables, *next),
+        Write::PeerIncarnation { node, incarnation } => counters::peer_incarnation(tables, node, *incarnation),
         Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
         Write::Checkpoint { size, .. } => counters::checkpoint(tables, *size),
         // The engine validates these row by row, with `check_reservation` and the `vault` module.
-        Write::ReserveBudget { .. } | Write::Vault(_) => store(),
+        Write::ReserveBudget { .. } | Write::Vault(_) => store_as_given(),
         Write::NameBucket(_)
         | Write::IndexContent(_)
         | Write::Ban { .. }
@@ -112,7 +112,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         | Write::PeerState { .. }
         | Write::Sink(_)
         | Write::FencePeer { .. }
-        | Write::AcceptPeer { .. } => store(),
+        | Write::AcceptPeer { .. } => store_as_given(),
     }
 }
 
@@ -132,7 +132,7 @@ pub fn check_reservation(
         .map_err(|cause| Conflict::Reservation { bucket: reservation.bucket(), cause })
 }
 
-fn store<'a>() -> Edits<'a> {
+fn store_as_given<'a>() -> Edits<'a> {
     Ok(vec![Edit::Store])
 }
 

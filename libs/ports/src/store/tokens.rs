@@ -321,8 +321,10 @@ pub enum VaultConflict {
     #[error(transparent)]
     Token(TokenConflict),
     /// There is no such key version, or it is in another state.
-    #[error("the token domain has no such key version, or the version's state does not allow this change; check \
-         `tally domain show`")]
+    #[error(
+        "the token domain has no such key version, or the version's state does not allow this change; check \
+         `tally domain show`"
+    )]
     Key,
     /// Tokens or data keys still depend on the key version.
     #[error("{tokens} card tokens or data keys still depend on the key version")]
@@ -351,8 +353,10 @@ pub enum TokenConflict {
     #[error("the card token is taken")]
     Taken,
     /// Too many card tokens share the same preserved digits.
-    #[error("too many card tokens share the preserved digits; use a token domain whose format has more possible card \
-         tokens")]
+    #[error(
+        "too many card tokens share the preserved digits; use a token domain whose format has more possible card \
+         tokens"
+    )]
     BucketFull,
     /// The token was made for a data key or index keys that the domain no longer has.
     #[error("the token domain's keys have changed since the card token was prepared; retry")]

@@ -128,7 +128,7 @@ fn older_version_follows_a_migration_and_does_not_take_over() {
     drop(owner);
     let (newer, (sender, entries)) = (a.open(), std::sync::mpsc::sync_channel(9));
     let script = "ALTER TABLE log ADD COLUMN later INTEGER NOT NULL DEFAULT 7";
-    newer.store.own_as_later_release(Term([9; 16]), Box::new(CapturingJournal(sender)), script).unwrap();
+    newer.store.become_owner_as_later_version(Term([9; 16]), Box::new(CapturingJournal(sender)), script).unwrap();
     commit(&newer.store, vec![log_entry(2)]).unwrap();
     let entries: Vec<_> = entries.try_iter().collect();
     assert!(older.store.apply_entries(&entries[1..]).is_err(), "entries come in order");

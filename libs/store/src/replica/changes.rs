@@ -62,7 +62,7 @@ enum Kind {
 }
 
 impl Value {
-    fn of(value: &dyn ToSql) -> Result<Self, StoreError> {
+    fn from_param(value: &dyn ToSql) -> Result<Self, StoreError> {
         let value = value.to_sql().map_err(sqlite_error)?;
         let value = match &value {
             ToSqlOutput::Borrowed(value) => *value,
@@ -110,7 +110,7 @@ pub fn record_statement(sql: &str, values: &[&dyn ToSql], changed: usize) -> Res
         if statement == statements.len() {
             statements.push(sql.to_owned());
         }
-        let values = values.iter().map(|value| Value::of(*value)).collect::<Result<_, _>>()?;
+        let values = values.iter().map(|value| Value::from_param(*value)).collect::<Result<_, _>>()?;
         executions.push(Execution { statement: statement as u64, values, changed: changed as u64 });
         Ok(())
     })

@@ -39,9 +39,9 @@ impl SqliteStore {
     /// # Errors
     /// [`StoreError`].
     pub fn restore_copy(&self, from: &Path) -> Result<(), StoreError> {
-        let mut pen = self.writer.handle();
-        copy(&connect(from)?, &mut pen.connection)?;
-        pen.background.after_commit();
+        let mut write_handle = self.writer.handle();
+        copy(&connect(from)?, &mut write_handle.connection)?;
+        write_handle.background.after_commit();
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //! reservation was first and last issued. The horizon is the span, derived from the limit's window, within which two
 //! reservations count against the same budget.
 
-use super::{all_ranges, counts_from, group_ranges, of_claimant};
+use super::{all_ranges, claimant_reservations, counts_from, group_ranges};
 use crate::sql::{all, column};
 use rusqlite::{Connection, Params, params};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,18 +16,18 @@ use tally_ports::store::StoreError;
 
 /// Computes the sum with one scan of the whole bucket.
 pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError> {
-    let mut requests: BTreeMap<Digest, u128> = BTreeMap::new();
+    let mut largest_by_claimant: BTreeMap<Digest, u128> = BTreeMap::new();
     for voted in group_ranges(all_ranges(c, bucket)?) {
         let units = voted.units();
-        let largest = requests.entry(voted.claimant.exclusion_key).or_default();
+        let largest = largest_by_claimant.entry(voted.claimant.exclusion_key).or_default();
         *largest = units.max(*largest);
     }
-    Ok(requests.into_values().fold(Units::default(), Units::plus))
+    Ok(largest_by_claimant.into_values().fold(Units::default(), Units::plus))
 }
 
 /// Returns the units of claimants other than `by` that count at `at`. Starts from `all`, the sum over all claimants and
 /// times.
-pub fn of_others(
+pub fn reserved_by_others(
     c: &Connection,
     reservation: &BucketReservation,
     by: &Claimant,
@@ -38,10 +38,10 @@ pub fn of_others(
     let sql = "SELECT once FROM claim WHERE line = ?1 AND last < ?2
                UNION SELECT once FROM claim WHERE line = ?1 AND last >= ?3 AND first >= ?3";
     let bounds = params![bucket.0.0, counts_from(at, horizon), at.plus(horizon).0.cast_signed()];
-    let mut outside_window = requests(c, sql, bounds)?;
+    let mut outside_window = exclusion_keys(c, sql, bounds)?;
     outside_window.remove(&by.exclusion_key);
-    let others = all.minus(largest_reservation(&of_claimant(c, &bucket, &by.exclusion_key)?));
-    let in_window = |voted: &VotedReservation| voted.is_near(at, horizon);
+    let others = all.minus(largest_reservation(&claimant_reservations(c, &bucket, &by.exclusion_key)?));
+    let in_window = |voted: &VotedReservation| voted.is_within_horizon(at, horizon);
     Ok(count_only(c, &bucket, outside_window, in_window, others)?.saturated())
 }
 
@@ -53,20 +53,20 @@ pub fn without_pruned(
     all: Units,
 ) -> Result<Units, StoreError> {
     let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
-    let old = requests(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
-    count_only(c, bucket, old, |voted| voted.last >= pruned_before, all)
+    let old = exclusion_keys(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
+    count_only(c, bucket, old, |voted| voted.last_issued_at >= pruned_before, all)
 }
 
 /// Adjusts the sum so that, for these claimants, it includes only the reservations that `counts` accepts.
 fn count_only(
     c: &Connection,
     bucket: &BucketId,
-    requests: BTreeSet<Digest>,
+    exclusion_keys: BTreeSet<Digest>,
     counts: impl Fn(&VotedReservation) -> bool,
     mut sum: Units,
 ) -> Result<Units, StoreError> {
-    for request in requests {
-        let reservations = of_claimant(c, bucket, &request)?;
+    for exclusion_key in exclusion_keys {
+        let reservations = claimant_reservations(c, bucket, &exclusion_key)?;
         sum = sum
             .minus(largest_reservation(&reservations))
             .plus(largest_reservation(reservations.iter().filter(|voted| counts(voted))));
@@ -74,6 +74,6 @@ fn count_only(
     Ok(sum)
 }
 
-fn requests(c: &Connection, sql: &str, bounds: impl Params) -> Result<BTreeSet<Digest>, StoreError> {
+fn exclusion_keys(c: &Connection, sql: &str, bounds: impl Params) -> Result<BTreeSet<Digest>, StoreError> {
     Ok(all(c, sql, bounds, |row| Ok(Digest(column(row, 0)?)))?.into_iter().collect())
 }

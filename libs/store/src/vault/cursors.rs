@@ -46,7 +46,7 @@ pub fn start(
 /// The state of the last rotation.
 pub fn state(c: &Connection, domain: i64, kind: RotationKind) -> Result<Option<RotationState>, StoreError> {
     let sql = "SELECT state FROM rotation WHERE domain = ?1 AND what = ?2";
-    first(c, sql, params![domain, kind_number(kind)], |row| state_of(column(row, 0)?))
+    first(c, sql, params![domain, kind_number(kind)], |row| state_from_number(column(row, 0)?))
 }
 
 pub fn kind_number(kind: RotationKind) -> u8 {
@@ -56,7 +56,7 @@ pub fn kind_number(kind: RotationKind) -> u8 {
     }
 }
 
-pub fn state_of(number: u8) -> Result<RotationState, StoreError> {
+pub fn state_from_number(number: u8) -> Result<RotationState, StoreError> {
     match number {
         1 => Ok(RotationState::Running),
         2 => Ok(RotationState::Paused),

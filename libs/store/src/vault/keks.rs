@@ -35,7 +35,7 @@ pub fn insert(
 
 pub fn add(c: &Connection, domain: i64, kek: DomainKek, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT number, kind FROM domain_kek WHERE domain = ?1 ORDER BY number DESC";
-    let last = first(c, sql, [domain], |row| Ok((KekNumber(column(row, 0)?), kind_of(column(row, 1)?)?)))?;
+    let last = first(c, sql, [domain], |row| Ok((KekNumber(column(row, 0)?), kind_from_number(column(row, 1)?)?)))?;
     let next = rules::next_kek(last, kek.kind)?;
     let sql = "UPDATE domain_kek SET state = 3, updated_at = ?2 WHERE domain = ?1 AND state = 2";
     run(c, sql, params![domain, at.0.cast_signed()])?;
@@ -91,12 +91,12 @@ pub fn pending_destruction(c: &Connection) -> Result<Vec<KeyToDestroy>, StoreErr
         let (kind, object): (u8, [u8; 16]) = (column(row, 0)?, column(row, 1)?);
         match kind {
             INDEX => Ok(KeyToDestroy::Index(IndexKeyId(object))),
-            kind => Ok(KeyToDestroy::Kek(DomainKek { object: KekId(object), kind: kind_of(kind)? })),
+            kind => Ok(KeyToDestroy::Kek(DomainKek { object: KekId(object), kind: kind_from_number(kind)? })),
         }
     })
 }
 
-pub fn all_of(c: &Connection, domain: &TokenDomain) -> Result<Vec<DomainKekRow>, StoreError> {
+pub fn domain_keks(c: &Connection, domain: &TokenDomain) -> Result<Vec<DomainKekRow>, StoreError> {
     let sql = "SELECT k.number, k.kind, k.object, k.state, k.made_at,
                       (SELECT COUNT(*) FROM data_key d WHERE d.domain = k.domain AND d.kek_version = k.number)
                FROM domain_kek k JOIN token_domain t ON t.id = k.domain
@@ -104,7 +104,7 @@ pub fn all_of(c: &Connection, domain: &TokenDomain) -> Result<Vec<DomainKekRow>,
     all(c, sql, params![domain.tenant.as_str(), domain.name.as_str()], |row| {
         Ok(DomainKekRow {
             number: KekNumber(column(row, 0)?),
-            kek: DomainKek { object: KekId(column(row, 2)?), kind: kind_of(column(row, 1)?)? },
+            kek: DomainKek { object: KekId(column(row, 2)?), kind: kind_from_number(column(row, 1)?)? },
             state: enum_column(row, 3, VersionState::from_number, "domain_kek: state")?,
             data_keys: number(row, 5)?,
             created_at: UnixMillis(number(row, 4)?),
@@ -119,7 +119,7 @@ fn kind_number(kind: KekKind) -> u8 {
     }
 }
 
-fn kind_of(number: u8) -> Result<KekKind, StoreError> {
+fn kind_from_number(number: u8) -> Result<KekKind, StoreError> {
     match number {
         SEALING => Ok(KekKind::Sealing),
         WRAPPING => Ok(KekKind::Wrapping),

@@ -124,7 +124,7 @@ pub fn rotation(c: &Connection, domain: &TokenDomain, kind: RotationKind) -> Res
         Ok(RotationRow {
             kind,
             to: column(row, 0)?,
-            state: cursors::state_of(column(row, 1)?)?,
+            state: cursors::state_from_number(column(row, 1)?)?,
             after: after.map(|text| parsed(&text, CardToken::parse(&text).ok())).transpose()?,
             done: number(row, 3)?,
             updated_at: UnixMillis(number(row, 4)?),

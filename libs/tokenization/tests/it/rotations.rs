@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use tally_domain::UnixMillis;
 use tally_domain::token::CardToken;
 use tally_domain::token::{CursorWrite, RotationKind, RotationRow, RotationState};
-use tally_tokenization::rotation::{Backwards, Rotation, Running};
+use tally_tokenization::rotation::{PageOutOfOrder, Rotation, Running};
 
 const AT: UnixMillis = UnixMillis(5);
 
@@ -15,7 +15,7 @@ fn row(state: RotationState, after: Option<&str>) -> RotationRow {
 }
 
 fn running(after: Option<&str>) -> Running {
-    match Rotation::of(acme(), row(RotationState::Running, after)) {
+    match Rotation::from_row(acme(), row(RotationState::Running, after)) {
         Rotation::Running(running) => running,
         other => panic!("{other:?}"),
     }
@@ -32,7 +32,7 @@ fn page_advances_the_cursor_and_returns_the_write() {
     let expected =
         CursorWrite::Rotated { domain: acme(), kind: RotationKind::DataKey, after: token("b"), tokens: 2, at: AT };
     assert_eq!(write, expected);
-    assert_eq!(running.finish_page(token("b"), 1, AT), Err(Backwards));
+    assert_eq!(running.finish_page(token("b"), 1, AT), Err(PageOutOfOrder));
 }
 
 #[test]
@@ -43,13 +43,13 @@ fn rotation_pauses_resumes_and_finishes() {
     let (running, write) = paused.resume(AT);
     assert_eq!((running.after(), write), (Some(&token("m")), set(RotationState::Running)));
     let (finished, write) = running.finish(AT);
-    assert_eq!((finished.to(), write), (2, set(RotationState::Finished)));
+    assert_eq!((finished.target_version(), write), (2, set(RotationState::Finished)));
 }
 
 #[test]
 fn rotation_is_restored_from_its_stored_row() {
     for state in [RotationState::Running, RotationState::Paused, RotationState::Finished] {
-        assert_eq!(Rotation::of(acme(), row(state, Some("x"))).row(), &row(state, Some("x")));
+        assert_eq!(Rotation::from_row(acme(), row(state, Some("x"))).row(), &row(state, Some("x")));
     }
 }
 
@@ -59,7 +59,7 @@ proptest! {
     fn every_token_is_processed_exactly_once(tokens in prop::collection::btree_set("[a-z]{1,4}", 0..60), sizes in prop::collection::vec(1_usize..9, 60)) {
         let (mut stored, mut done) = (row(RotationState::Running, None), Vec::new());
         for size in sizes {
-            let running = match Rotation::of(acme(), stored.clone()) {
+            let running = match Rotation::from_row(acme(), stored.clone()) {
                 Rotation::Running(running) => running,
                 _ => break,
             };

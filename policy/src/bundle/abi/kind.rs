@@ -31,7 +31,7 @@ const LONG_INT_BITS: usize = 64;
 
 /// The type of an argument in rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ArgType {
     Address,
     Bool,
     /// An integer whose Solidity type always fits in Cedar's 64-bit `Long`.
@@ -51,9 +51,9 @@ pub(crate) enum Kind {
     Bytes,
     Text,
     /// An array. Rules see neither the order nor the number of its values.
-    Set(Box<Kind>),
+    Set(Box<ArgType>),
     /// A tuple.
-    Record(Vec<(String, Kind)>),
+    Record(Vec<(String, ArgType)>),
 }
 
 /// The value of an argument.
@@ -82,12 +82,12 @@ pub(super) enum UnsupportedArg {
 }
 
 /// The arguments of a function by name. Those without a name are `arg0`, `arg1` and so on.
-pub(super) fn parse_args(params: &[Param]) -> Result<Vec<(String, Kind)>, UnsupportedArg> {
+pub(super) fn parse_args(params: &[Param]) -> Result<Vec<(String, ArgType)>, UnsupportedArg> {
     let mut budget = VALUES_MAX;
     parse_params(params, DEPTH_MAX, &mut budget)
 }
 
-fn parse_params(params: &[Param], depth: usize, budget: &mut usize) -> Result<Vec<(String, Kind)>, UnsupportedArg> {
+fn parse_params(params: &[Param], depth: usize, budget: &mut usize) -> Result<Vec<(String, ArgType)>, UnsupportedArg> {
     let mut names = BTreeSet::new();
     let mut found = Vec::new();
     for (at, param) in params.iter().enumerate() {
@@ -99,28 +99,28 @@ fn parse_params(params: &[Param], depth: usize, budget: &mut usize) -> Result<Ve
         if !names.insert(name.clone()) {
             return Err(UnsupportedArg::Name(Problem::Duplicate { what: "argument", value: name }));
         }
-        found.push((name, of(param, depth, budget)?));
+        found.push((name, param_type(param, depth, budget)?));
     }
     Ok(found)
 }
 
-fn of(param: &Param, depth: usize, budget: &mut usize) -> Result<Kind, UnsupportedArg> {
+fn param_type(param: &Param, depth: usize, budget: &mut usize) -> Result<ArgType, UnsupportedArg> {
     let unsupported = |why: &str| UnsupportedArg::Type(format!("its argument of type {} is not read: {why}", param.ty));
     *budget = budget.checked_sub(1).ok_or_else(|| unsupported("there are too many"))?;
     if param.ty == "tuple" {
         let depth = depth.checked_sub(1).ok_or_else(|| unsupported("it is too deep"))?;
-        return Ok(Kind::Record(parse_params(&param.components, depth, budget)?));
+        return Ok(ArgType::Record(parse_params(&param.components, depth, budget)?));
     }
     if param.ty.len() > NAME_MAX_BYTES {
         return Err(UnsupportedArg::Type("the name of a type is too long".into()));
     }
     let sol_type = DynSolType::parse(&param.ty).ok();
-    let list = |of: &DynSolType| single_word_kind(of).map(|kind| Kind::Set(Box::new(kind)));
+    let list = |element: &DynSolType| single_word_kind(element).map(|kind| ArgType::Set(Box::new(kind)));
     let kind = sol_type.as_ref().and_then(|sol_type| match sol_type {
-        DynSolType::Bytes => Some(Kind::Bytes),
-        DynSolType::String => Some(Kind::Text),
-        DynSolType::Array(of) => list(of),
-        DynSolType::FixedArray(of, length) if *length <= LIST_MAX => list(of),
+        DynSolType::Bytes => Some(ArgType::Bytes),
+        DynSolType::String => Some(ArgType::Text),
+        DynSolType::Array(element) => list(element),
+        DynSolType::FixedArray(element, length) if *length <= LIST_MAX => list(element),
         other => single_word_kind(other),
     });
     kind.ok_or_else(|| unsupported("only numbers, addresses, bytes, text, tuples of them, and lists of words are"))
@@ -128,20 +128,20 @@ fn of(param: &Param, depth: usize, budget: &mut usize) -> Result<Kind, Unsupport
 
 /// Maps the types that occupy one word of call data. Only arrays of these are decoded. Elements of other types could
 /// overlap, so a small input could expand into a very large value.
-fn single_word_kind(sol_type: &DynSolType) -> Option<Kind> {
+fn single_word_kind(sol_type: &DynSolType) -> Option<ArgType> {
     match sol_type {
-        DynSolType::Address => Some(Kind::Address),
-        DynSolType::Bool => Some(Kind::Bool),
-        DynSolType::FixedBytes(_) => Some(Kind::Bytes),
-        DynSolType::Uint(bits) if *bits <= LONG_UINT_BITS => Some(Kind::Long { signed: false }),
-        DynSolType::Uint(_) => Some(Kind::Digits { signed: false }),
-        DynSolType::Int(bits) if *bits <= LONG_INT_BITS => Some(Kind::Long { signed: true }),
-        DynSolType::Int(_) => Some(Kind::Digits { signed: true }),
+        DynSolType::Address => Some(ArgType::Address),
+        DynSolType::Bool => Some(ArgType::Bool),
+        DynSolType::FixedBytes(_) => Some(ArgType::Bytes),
+        DynSolType::Uint(bits) if *bits <= LONG_UINT_BITS => Some(ArgType::Long { signed: false }),
+        DynSolType::Uint(_) => Some(ArgType::Digits { signed: false }),
+        DynSolType::Int(bits) if *bits <= LONG_INT_BITS => Some(ArgType::Long { signed: true }),
+        DynSolType::Int(_) => Some(ArgType::Digits { signed: true }),
         _ => None,
     }
 }
 
-impl Kind {
+impl ArgType {
     /// The type in Cedar schema syntax.
     pub(crate) fn schema(&self) -> String {
         match self {
@@ -150,7 +150,7 @@ impl Kind {
             Self::Long { .. } => "Long".into(),
             Self::Units { .. } => "decimal".into(),
             Self::Digits { .. } | Self::Bytes | Self::Text => "String".into(),
-            Self::Set(of) => format!("Set<{}>", of.schema()),
+            Self::Set(element) => format!("Set<{}>", element.schema()),
             Self::Record(fields) => record_schema(fields),
         }
     }
@@ -166,8 +166,8 @@ impl Kind {
                 let amount = Amount(n.to_be_bytes());
                 Ok(Value::Units { amount, symbol: symbol.clone(), decimals: *decimals })
             }
-            (Self::Bytes, DynSolValue::FixedBytes(single_word_kind, size)) => {
-                let (bytes, rest) = single_word_kind.split_at_checked(*size).ok_or(None)?;
+            (Self::Bytes, DynSolValue::FixedBytes(word, size)) => {
+                let (bytes, rest) = word.split_at_checked(*size).ok_or(None)?;
                 let padded = rest.iter().all(|b| *b == 0);
                 padded.then(|| Value::Text(hex::encode_prefixed(bytes))).ok_or(None)
             }
@@ -176,11 +176,11 @@ impl Kind {
                 check_length(text.as_bytes())?;
                 Ok(Value::Text(text.clone()))
             }
-            (Self::Set(of), DynSolValue::Array(all) | DynSolValue::FixedArray(all)) => {
+            (Self::Set(element), DynSolValue::Array(all) | DynSolValue::FixedArray(all)) => {
                 if all.len() > LIST_MAX {
                     return Err(Some(format!("a list of {}; up to {LIST_MAX} are looked into", all.len())));
                 }
-                Ok(Value::Set(all.iter().map(|one| of.read(one)).collect::<Result<_, _>>()?))
+                Ok(Value::Set(all.iter().map(|one| element.read(one)).collect::<Result<_, _>>()?))
             }
             (Self::Record(fields), tuple) => {
                 let values = tuple.as_fixed_seq().filter(|values| values.len() == fields.len()).ok_or(None)?;
@@ -193,7 +193,7 @@ impl Kind {
 }
 
 /// `{ "name": Type, ... }`. Names are quoted: Solidity's may be Cedar's keywords.
-pub(crate) fn record_schema(fields: &[(String, Kind)]) -> String {
+pub(crate) fn record_schema(fields: &[(String, ArgType)]) -> String {
     let fields: Vec<_> = fields.iter().map(|(name, kind)| format!("\"{name}\": {}", kind.schema())).collect();
     format!("{{ {} }}", fields.join(", "))
 }

@@ -111,7 +111,8 @@ impl UserAccess {
         self.views.iter().any(|view| view.covers(tenant, key))
     }
 
-    /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and users who operate a client need the nodes screen to request a freeze.
+    /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and users who operate a client
+    /// need the nodes screen to request a freeze.
     pub fn can_open(&self, screen: Screen) -> bool {
         let by_role = match screen {
             Screen::Rules => self.admin,

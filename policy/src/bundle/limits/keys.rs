@@ -7,7 +7,8 @@ use crate::bundle::rules::Rules;
 use crate::bundle::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 
-/// Warns of limits on a key that is probably mistyped, or that no permit lets anybody use. `names` holds every key name that appears in the rules and limits.
+/// Warns of limits on a key that is probably mistyped, or that no permit lets anybody use. `names` holds every key name
+/// that appears in the rules and limits.
 pub(in crate::bundle) fn check_keys(
     file: &str,
     text: &str,

@@ -55,7 +55,8 @@ fn is_address(word: &str) -> bool {
     }
 }
 
-/// Whether a word was meant as an address of Bitcoin or Solana. A digit distinguishes a mistyped address from a long word in a payee's name.
+/// Whether a word was meant as an address of Bitcoin or Solana. A digit distinguishes a mistyped address from a long
+/// word in a payee's name.
 pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
     let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
     let is_iban = has_iban_prefix(word) && word.len() <= IBAN_MAX_CHARS;

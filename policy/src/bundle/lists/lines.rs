@@ -1,4 +1,5 @@
-//! Splits the lines of a payee list (`lists/*.txt`) into fields. A line is either `ADDRESS = NAME` or a row exported from a spreadsheet. An *entry* is the field that holds the address or bank account.
+//! Splits the lines of a payee list (`lists/*.txt`) into fields. A line is either `ADDRESS = NAME` or a row exported
+//! from a spreadsheet. An *entry* is the field that holds the address or bank account.
 
 use super::detect;
 
@@ -25,7 +26,8 @@ pub(super) fn single_field(line: &str) -> Vec<Field<'_>> {
     if text.is_empty() { Vec::new() } else { vec![(entry.len() - entry.trim_start().len(), text)] }
 }
 
-/// Returns the non-empty fields of a line. Each separator in the line is tried in turn until one field is a valid entry. For example, `Smith, John;0x...` is split at the semicolon, and the name keeps its comma.
+/// Returns the non-empty fields of a line. Each separator in the line is tried in turn until one field is a valid
+/// entry. For example, `Smith, John;0x...` is split at the semicolon, and the name keeps its comma.
 ///
 /// # Errors
 /// The byte offset of an ambiguous `#`, which could either begin a comment or belong to a name.

@@ -9,7 +9,7 @@ use super::references::{Definitions, Finding, entity_ids};
 use crate::bundle::vocabulary::{
     ALLOWANCE_METHODS, Form, METHODS, SERVICES, SPEND_METHODS, TRANSFER_METHODS, TYPES, form_of,
 };
-use crate::bundle::{Kind, ListEntry, has_bad_checksum, is_invisible};
+use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible};
 use crate::error::Problem;
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, ExactNetwork, HsmScheme, Purpose, Scheme};
@@ -29,7 +29,7 @@ pub(super) enum Literal<'a> {
 impl Definitions<'_> {
     /// Returns the problems in a comparison such as `context.tx.asset == "USDC"` or `["USDC",
     /// "DAI"].contains(context.tx.asset)`.
-    pub(super) fn comparison(&self, operator: &str, operands: &Value) -> Vec<Finding> {
+    pub(super) fn check_comparison(&self, operator: &str, operands: &Value) -> Vec<Finding> {
         let Some((left, right)) = sides(operands) else { return Vec::new() };
         let (path, other, swapped) = match (path(left), path(right)) {
             (Some(path), None) => (path, right, false),
@@ -46,10 +46,11 @@ impl Definitions<'_> {
         let forms = self.forms(&path);
         let check = |literal: &Literal<'_>| {
             let findings = forms.iter().map(|form| match literal {
-                Literal::Text(text) => self.text(*form, text, alternatives),
+                Literal::Text(text) => self.check_string_literal(*form, text, alternatives),
                 number => range(*form, &path, operator, *number, swapped),
             });
-            // The literal is wrong only if no form fits: two contracts may have arguments with the same name but different types.
+            // The literal is wrong only if no form fits: two contracts may have arguments with the same name but
+            // different types.
             findings.collect::<Option<Vec<_>>>()?.into_iter().next()
         };
         literals.iter().filter_map(check).collect()
@@ -75,14 +76,14 @@ impl Definitions<'_> {
 
     /// Returns the possible forms of the field at this path.
     fn forms(&self, path: &[&str]) -> Vec<Form> {
-        let [record, field, of_field @ ..] = path else { return Vec::new() };
+        let [record, field, argument_path @ ..] = path else { return Vec::new() };
         match form_of(record, field) {
-            Some(Form::Args) => self.contracts.arguments(of_field).into_iter().filter_map(argument_form).collect(),
+            Some(Form::Args) => self.contracts.arguments(argument_path).into_iter().filter_map(argument_form).collect(),
             form => form.into_iter().collect(),
         }
     }
 
-    fn text(&self, form: Form, text: &str, alternatives: &[&str]) -> Option<Finding> {
+    fn check_string_literal(&self, form: Form, text: &str, alternatives: &[&str]) -> Option<Finding> {
         let require_known = |exists: bool, what, known, since| {
             (!exists).then(|| Finding::new(text, Problem::UnknownName { what, name: text.into(), known }, since))
         };
@@ -230,8 +231,8 @@ fn check_bank(text: &str) -> Option<Finding> {
     let want = "a BIC such as `DEUTDEFF`, its number in a clearing system such as `USABA:021000021`, or both joined \
                 by `+`";
     check_canonical(text, "bank", canonical::bank(text), want).or_else(|| {
-        let by_one_name = Problem::SingleBankIdentifier { given: text.into() };
-        (!text.is_empty()).then(|| Finding::warning(text, by_one_name))
+        let problem = Problem::SingleBankIdentifier { given: text.into() };
+        (!text.is_empty()).then(|| Finding::warning(text, problem))
     })
 }
 
@@ -256,7 +257,7 @@ fn key_attribute(form: Form, text: &str) -> (bool, &'static str, &'static str) {
 /// Returns the reason why a literal is probably a typo, although a request could contain it.
 fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
     let code = || text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
-    let (known, why) = match form {
+    let (is_plausible, why) = match form {
         _ if text.is_empty() || text.starts_with(PROPRIETARY) => return None,
         Form::Service => (
             SERVICES.contains(&text),
@@ -266,7 +267,7 @@ fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
         Form::Instrument => (code(), "ISO 20022 codes consist of upper-case letters and digits, such as `INST`"),
         _ => (!text.contains(is_invisible), "there is an invisible character in it"),
     };
-    (!known).then_some(why)
+    (!is_plausible).then_some(why)
 }
 
 /// Checks a `path=value` literal. Typed data declares each value's type, but a rule does not. So a value that looks
@@ -282,22 +283,23 @@ fn check_typed_value(text: &str, alternatives: &[&str]) -> Option<Finding> {
         return Some(Finding::new(text, Problem::Checksum { given: value.into() }, Edition::Two));
     }
     let written = format!("{path}={}", canonical::typed_data_value(value)?);
-    let both = alternatives.contains(&written.as_str());
-    (!both).then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
+    let lists_canonical_form = alternatives.contains(&written.as_str());
+    (!lists_canonical_form)
+        .then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
 }
 
 /// Returns the form of a contract call argument, or `None` if literals are not checked against its type.
-fn argument_form(kind: &Kind) -> Option<Form> {
+fn argument_form(kind: &ArgType) -> Option<Form> {
     match kind {
-        Kind::Address => Some(Form::Address),
-        Kind::Bool => Some(Form::Bool),
-        Kind::Long { signed: false } => Some(Form::Number { from: 0, to: i64::MAX, range: "0 or more" }),
-        Kind::Digits { .. } => Some(Form::Digits),
-        Kind::Units { .. } => Some(Form::Amount),
-        Kind::Bytes => Some(Form::Hex),
-        Kind::Text => Some(Form::Text),
-        Kind::Set(of) => argument_form(of),
-        Kind::Long { signed: true } | Kind::Record(_) => None,
+        ArgType::Address => Some(Form::Address),
+        ArgType::Bool => Some(Form::Bool),
+        ArgType::Long { signed: false } => Some(Form::Number { from: 0, to: i64::MAX, range: "0 or more" }),
+        ArgType::Digits { .. } => Some(Form::Digits),
+        ArgType::Units { .. } => Some(Form::Amount),
+        ArgType::Bytes => Some(Form::Hex),
+        ArgType::Text => Some(Form::Text),
+        ArgType::Set(of) => argument_form(of),
+        ArgType::Long { signed: true } | ArgType::Record(_) => None,
     }
 }
 

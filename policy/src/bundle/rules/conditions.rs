@@ -11,7 +11,7 @@ use std::str::FromStr;
 #[derive(Default)]
 pub(super) struct Conditions {
     list: Vec<Condition>,
-    numbers: BTreeMap<String, usize>,
+    index_by_text: BTreeMap<String, usize>,
 }
 
 struct Condition {
@@ -28,7 +28,8 @@ pub(super) struct ConditionCache<'a> {
     results: Vec<Option<bool>>,
 }
 
-/// The attribute that a record lacked, if that is the error. Cedar exposes the name only in its message. If that wording changes, the error is treated as an ordinary evaluation error, which denies the request.
+/// The attribute that a record lacked, if that is the error. Cedar exposes the name only in its message. If that
+/// wording changes, the error is treated as an ordinary evaluation error, which denies the request.
 pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
     let EvaluationError::RecordAttrDoesNotExist(absent) = error else { return None };
     absent.to_string().split('`').nth(1).map(str::to_owned)
@@ -37,13 +38,13 @@ pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
 impl Conditions {
     /// Adds a condition and returns its index.
     pub(super) fn add(&mut self, text: ConditionText) -> Result<usize, Problem> {
-        if let Some(index) = self.numbers.get(&text.display) {
+        if let Some(index) = self.index_by_text.get(&text.display) {
             return Ok(*index);
         }
         let expression = Expression::from_str(&NormalizedText::new(&text.expression).text)
             .map_err(|_| Problem::Internal { what: "condition of a rule" })?;
         let number = self.list.len();
-        self.numbers.insert(text.display.clone(), number);
+        self.index_by_text.insert(text.display.clone(), number);
         self.list.push(Condition { display: text.display, expression });
         Ok(number)
     }

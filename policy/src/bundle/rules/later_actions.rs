@@ -9,7 +9,8 @@ use cedar_policy::{ActionConstraint, Policy, PolicySet, Schema, ValidationMode, 
 use serde_json::json;
 use tally_domain::Edition;
 
-/// Whether a rule with an unconstrained action names no later action, and validates for all edition 1 actions. Such a rule may read context fields that a later action lacks. Evaluation then fails, which denies the request.
+/// Whether a rule with an unconstrained action names no later action, and validates for all edition 1 actions. Such a
+/// rule may read context fields that a later action lacks. Evaluation then fails, which denies the request.
 pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bool {
     without_later_actions(policy).is_some_and(|set| {
         Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()
@@ -19,9 +20,9 @@ pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bo
 fn without_later_actions(policy: &Policy) -> Option<PolicySet> {
     let mut rule = policy.to_json().ok()?;
     let later_names = || actions::names(|action| action.since > Edition::One);
-    let names_one =
+    let names_later_action =
         references::entity_ids("Action", &rule).iter().any(|name| later_names().any(|later| later == *name));
-    if names_one || policy.action_constraint() != ActionConstraint::Any {
+    if names_later_action || policy.action_constraint() != ActionConstraint::Any {
         return None;
     }
     let exceptions = later_names().map(|id| {

@@ -1,4 +1,5 @@
-//! Collects the strings, field names and decimals that appear in the rules. They are used to group the transfers of a payment file that no rule can distinguish, so that Cedar evaluates each group only once.
+//! Collects the strings, field names and decimals that appear in the rules. They are used to group the transfers of a
+//! payment file that no rule can distinguish, so that Cedar evaluates each group only once.
 
 use crate::amount::parse_decimal;
 use serde_json::Value;

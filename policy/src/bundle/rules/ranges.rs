@@ -6,7 +6,8 @@ use crate::bundle::vocabulary::Form;
 use crate::error::Problem;
 use tally_domain::Edition;
 
-/// Reports a comparison that is always true or always false over the field's range, such as `context.now.hour > 25`. `form` describes the field's possible values, and `swapped` means that the literal is the left operand.
+/// Reports a comparison that is always true or always false over the field's range, such as `context.now.hour > 25`.
+/// `form` describes the field's possible values, and `swapped` means that the literal is the left operand.
 pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<'_>, swapped: bool) -> Option<Finding> {
     let (from, to, range) = match form {
         Form::Number { from, to, range } => (from, to, range),

@@ -1,4 +1,5 @@
-//! Checks that the names in rules are defined in the bundle. Cedar treats a misspelt list as empty, and a misspelt string simply never matches, so a `forbid` with such a typo would silently forbid nothing.
+//! Checks that the names in rules are defined in the bundle. Cedar treats a misspelt list as empty, and a misspelt
+//! string simply never matches, so a `forbid` with such a typo would silently forbid nothing.
 
 use super::contradictions::contradictions;
 use crate::bundle::{
@@ -46,8 +47,10 @@ pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Findi
 fn collect(rule: &Value, definitions: &Definitions<'_>, found: &mut Vec<Finding>) {
     match rule {
         Value::Object(fields) => {
-            found.extend(entity_of(fields).and_then(|(kind, id)| definitions.entity(kind, id)));
-            fields.iter().for_each(|(operator, of)| found.extend(definitions.comparison(operator, of)));
+            found.extend(entity_of(fields).and_then(|(kind, id)| definitions.check_entity(kind, id)));
+            fields
+                .iter()
+                .for_each(|(operator, operands)| found.extend(definitions.check_comparison(operator, operands)));
             fields.values().for_each(|value| collect(value, definitions, found));
         }
         Value::Array(items) => items.iter().for_each(|value| collect(value, definitions, found)),
@@ -59,8 +62,8 @@ fn collect(rule: &Value, definitions: &Definitions<'_>, found: &mut Vec<Finding>
 pub(super) fn entity_ids<'a>(kind: &str, rule: &'a Value) -> Vec<&'a str> {
     match rule {
         Value::Object(fields) => {
-            let own = entity_of(fields).filter(|(of, _)| *of == kind).map(|(_, id)| id);
-            own.into_iter().chain(fields.values().flat_map(|value| entity_ids(kind, value))).collect()
+            let direct = entity_of(fields).filter(|(entity_type, _)| *entity_type == kind).map(|(_, id)| id);
+            direct.into_iter().chain(fields.values().flat_map(|value| entity_ids(kind, value))).collect()
         }
         Value::Array(items) => items.iter().flat_map(|value| entity_ids(kind, value)).collect(),
         _ => Vec::new(),
@@ -73,8 +76,9 @@ fn entity_of(fields: &serde_json::Map<String, Value>) -> Option<(&str, &str)> {
 }
 
 impl Definitions<'_> {
-    /// Checks an entity literal such as `List::"vendors"`. Keys need not exist yet, and schema validation has already checked that actions exist.
-    fn entity(&self, kind: &str, id: &str) -> Option<Finding> {
+    /// Checks an entity literal such as `List::"vendors"`. Keys need not exist yet, and schema validation has already
+    /// checked that actions exist.
+    fn check_entity(&self, kind: &str, id: &str) -> Option<Finding> {
         let (exists, what, hint) = match kind {
             "List" => (self.lists.contains_key(id), "list", "lists are the files lists/*.txt of the bundle"),
             "Group" => (
@@ -93,10 +97,12 @@ impl Definitions<'_> {
             // Nodes of version 0.1 cannot load such a rule. Requiring edition 2 stops the bundle from locking
             // them out.
             "Action" if actions::built_in(id).is_some_and(|action| self.warnings.edition() < action.since) => {
-                let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares (refresh, repair, reshare)" };
+                let problem = Problem::NeedsEditionTwo {
+                    what: "a rule for `retire_key`, `destroy_key` or new shares (refresh, repair, reshare)",
+                };
                 return Some(Finding::new(id, problem, Edition::One));
             }
-            "Key" => return self.key(id),
+            "Key" => return self.check_key_name(id),
             "Domain" if valid_name(id).is_none() => {
                 let problem = Problem::Value { what: "token domain name", given: id.into(), want: NAME_FORM };
                 return Some(Finding::new(id, problem, Edition::Two));
@@ -107,7 +113,7 @@ impl Definitions<'_> {
         (!exists).then(|| Finding::new(id, problem(), Edition::One))
     }
 
-    fn key(&self, id: &str) -> Option<Finding> {
+    fn check_key_name(&self, id: &str) -> Option<Finding> {
         let is_wildcard = id == "*";
         if !is_wildcard && valid_name(id).is_none() {
             let problem = Problem::Value { what: "key name", given: id.into(), want: NAME_FORM };

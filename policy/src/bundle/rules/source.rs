@@ -6,14 +6,14 @@ use std::ops::Range;
 /// A lexical token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Token<'a> {
-    pub(super) kind: Kind,
+    pub(super) kind: TokenKind,
     pub(super) text: &'a str,
     /// First byte in the whole text.
     pub(super) start: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum TokenKind {
     /// An identifier, keyword or number.
     Word,
     /// A string, with its quotes.
@@ -28,14 +28,14 @@ impl Token<'_> {
     }
 
     fn is(&self, text: &str) -> bool {
-        self.kind != Kind::Quoted && self.text == text
+        self.kind != TokenKind::Quoted && self.text == text
     }
 
     /// How this token changes the depth of nesting.
     fn depth_delta(&self) -> isize {
         match (self.kind, self.text) {
-            (Kind::Punctuation, "(" | "[" | "{") => 1,
-            (Kind::Punctuation, ")" | "]" | "}") => -1,
+            (TokenKind::Punctuation, "(" | "[" | "{") => 1,
+            (TokenKind::Punctuation, ")" | "]" | "}") => -1,
             _ => 0,
         }
     }
@@ -57,17 +57,17 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
 }
 
 /// The length of what `rest` starts with, which is at least 1, and its kind if it is a token.
-fn next(rest: &str) -> (usize, Option<Kind>) {
+fn next(rest: &str) -> (usize, Option<TokenKind>) {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let until = |stop: &dyn Fn(char) -> bool| rest.find(stop).unwrap_or(rest.len());
     match rest.chars().next() {
         Some(c) if c.is_whitespace() => (until(&|c| !c.is_whitespace()), None),
         // A lone carriage return ends a comment for Cedar too; a rule behind one must not be overlooked here.
         _ if rest.starts_with("//") => (until(&|c| c == '\n' || c == '\r'), None),
-        Some(c) if word(c) => (until(&|c| !word(c)), Some(Kind::Word)),
-        Some('"') => (quoted(rest), Some(Kind::Quoted)),
-        _ if rest.starts_with("&&") || rest.starts_with("||") => (2, Some(Kind::Punctuation)),
-        c => (c.map_or(1, char::len_utf8), Some(Kind::Punctuation)),
+        Some(c) if word(c) => (until(&|c| !word(c)), Some(TokenKind::Word)),
+        Some('"') => (quoted(rest), Some(TokenKind::Quoted)),
+        _ if rest.starts_with("&&") || rest.starts_with("||") => (2, Some(TokenKind::Punctuation)),
+        c => (c.map_or(1, char::len_utf8), Some(TokenKind::Punctuation)),
     }
 }
 
@@ -96,14 +96,14 @@ pub(super) fn depth(rule: &[Token<'_>]) -> usize {
     let (mut enclosing, mut deepest) = (0, 0);
     for token in rule {
         match (token.kind, token.text) {
-            (Kind::Punctuation, "." | "[") => level.links += 1,
-            (Kind::Punctuation, ",") => level = Level::default(),
-            (Kind::Punctuation, "&&" | "||" | "+" | "-" | "*" | "!") | (Kind::Word, "if" | "when" | "unless") => {
+            (TokenKind::Punctuation, "." | "[") => level.links += 1,
+            (TokenKind::Punctuation, ",") => level = Level::default(),
+            (TokenKind::Punctuation, "&&" | "||" | "+" | "-" | "*" | "!")
+            | (TokenKind::Word, "if" | "when" | "unless") => {
                 level = Level { operators: level.operators + 1, links: 0 };
             }
-            (Kind::Punctuation, "=" | "<" | ">") | (Kind::Word, "then" | "else" | "in" | "has" | "like" | "is") => {
-                level.links = 0
-            }
+            (TokenKind::Punctuation, "=" | "<" | ">")
+            | (TokenKind::Word, "then" | "else" | "in" | "has" | "like" | "is") => level.links = 0,
             _ => {}
         }
         if token.depth_delta() > 0 {
@@ -132,7 +132,7 @@ pub(crate) fn numbers(text: &str) -> Vec<Range<usize>> {
     for (at, token) in tokens.iter().enumerate() {
         let before = |n: usize, text: &str| at.checked_sub(n).and_then(|at| tokens.get(at)).is_some_and(|t| t.is(text));
         let inside = token.text.trim_matches('"');
-        if token.kind == Kind::Word && digit(token.text) {
+        if token.kind == TokenKind::Word && digit(token.text) {
             found.push(token.start..token.end());
         } else if before(2, "decimal") && before(1, "(") && digit(inside) {
             found.push(token.start + 1..token.end() - 1);
@@ -165,16 +165,17 @@ pub(super) fn annotation(tokens: &[Token<'_>], name: &str) -> Option<usize> {
     })
 }
 
-/// Returns the byte offset of the string or number with this content. A decimal matches with or without a trailing `.0`.
+/// Returns the byte offset of the string or number with this content. A decimal matches with or without a trailing
+/// `.0`.
 pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
     let number = content.strip_prefix('-').unwrap_or(content);
     let is = |t: &&Token<'_>| match t.kind {
-        Kind::Quoted => {
+        TokenKind::Quoted => {
             let text = t.text.trim_matches('"');
             text == content || text.strip_suffix(PLACES) == Some(content)
         }
-        Kind::Word => t.text == number,
-        Kind::Punctuation => false,
+        TokenKind::Word => t.text == number,
+        TokenKind::Punctuation => false,
     };
     tokens.iter().find(is).map(|t| t.start)
 }
@@ -294,7 +295,7 @@ impl NormalizedText {
 fn is_integer_literal(token: &Token<'_>) -> bool {
     let number = token.text.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or_default();
     let digits = number.strip_prefix('-').unwrap_or(number);
-    token.kind == Kind::Quoted && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
+    token.kind == TokenKind::Quoted && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
 }
 
 #[cfg(test)]

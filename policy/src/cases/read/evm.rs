@@ -150,12 +150,13 @@ impl Reader<'_> {
             }
         };
         let contract = self.optional_address(row.contract.as_ref())?;
-        let keeper = if contract.is_empty() { asset.contract().unwrap_or_default().to_owned() } else { contract };
+        let registry_contract =
+            if contract.is_empty() { asset.contract().unwrap_or_default().to_owned() } else { contract };
         let allowance = Allowance {
             asset,
             cap,
             owner: self.optional_address(row.owner.as_ref())?,
-            registry: keeper.clone(),
+            registry: registry_contract.clone(),
             spender: self.address(&row.spender)?,
             submit_by: row.deadline.as_ref().map(|at| self.seconds(at)).transpose()?,
             expires_at: row.expires.as_ref().map(|at| self.seconds(at)).transpose()?,
@@ -166,7 +167,7 @@ impl Reader<'_> {
                 chain,
                 name: name.clone(),
                 version: String::new(),
-                contract: keeper,
+                contract: registry_contract,
                 salt: String::new(),
                 primary_type: row.method.clone(),
                 allowances,

@@ -27,7 +27,14 @@ impl Reader<'_> {
         let (t, nodes) = (*row.t.get_ref(), names(&row.nodes)?);
         let threshold = Threshold::new(t, u32::try_from(nodes.len()).unwrap_or(u32::MAX)).map_err(|_| {
             let given = format!("{t} of {}", nodes.len());
-            self.source.error(&row.t, Problem::Value { what: "threshold", given, want: "t of n with 2t > n, so that signing needs a majority" })
+            self.source.error(
+                &row.t,
+                Problem::Value {
+                    what: "threshold",
+                    given,
+                    want: "t of n with 2t > n, so that signing needs a majority",
+                },
+            )
         })?;
         let after = Holders { threshold, nodes: nodes.iter().cloned().collect() };
         let change = match action {

@@ -1,4 +1,5 @@
-//! Builds the Cedar record `context.payment` for one bank transfer, and groups transfers into equivalence classes that no rule can distinguish.
+//! Builds the Cedar record `context.payment` for one bank transfer, and groups transfers into equivalence classes that
+//! no rule can distinguish.
 //!
 //! A payroll file has thousands of transfers that differ in payee and amount. Cedar is evaluated only once for each
 //! [`Class`] of them. The results equal those of evaluating every transfer, because rules can do little with these two
@@ -67,7 +68,7 @@ impl<'a> Record<'a> {
             bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(creditor_in_file, bank))),
             amount: scaled(amount)
                 .zip(scaled(&payment.total))
-                .map(|(own, total)| (literals.band(own), own.cmp(&total))),
+                .map(|(scaled_amount, total)| (literals.band(scaled_amount), scaled_amount.cmp(&total))),
         }
     }
 

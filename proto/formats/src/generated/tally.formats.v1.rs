@@ -2,28 +2,38 @@
 /// A bundle as protobuf. The encoding is canonical because it has no maps or floats, and files are sorted by path.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct BundleBody {
+    /// The version of this encoding.
     #[prost(uint32, tag = "1")]
     pub format: u32,
+    /// The name of the cluster.
     #[prost(string, tag = "2")]
     pub cluster: ::prost::alloc::string::String,
+    /// The version number of the policy bundle.
     #[prost(uint64, tag = "3")]
     pub version: u64,
+    /// The digest of the bundle that this one replaces.
     #[prost(bytes = "vec", tag = "4")]
     pub previous: ::prost::alloc::vec::Vec<u8>,
+    /// The start of the validity period, in Unix milliseconds.
     #[prost(uint64, tag = "5")]
     pub not_before_ms: u64,
+    /// The end of the validity period, in Unix milliseconds.
     #[prost(uint64, tag = "6")]
     pub not_after_ms: u64,
+    /// The time lock, in milliseconds, for a successor bundle that makes a permissive change.
     #[prost(uint64, tag = "7")]
     pub loosening_delay_ms: u64,
+    /// The policy files, sorted by path.
     #[prost(message, repeated, tag = "8")]
     pub files: ::prost::alloc::vec::Vec<BundleFileBody>,
 }
 /// One file of a policy bundle.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BundleFileBody {
+    /// The file's path within the policy directory.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
+    /// The file's bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
@@ -49,11 +59,13 @@ pub struct BundleVoteBody {
     /// The nodes' cluster.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
-    /// Digest of the bundle before it.
+    /// The digest of the preceding bundle.
     #[prost(bytes = "vec", tag = "2")]
     pub previous: ::prost::alloc::vec::Vec<u8>,
+    /// The version number of the policy bundle.
     #[prost(uint64, tag = "3")]
     pub version: u64,
+    /// The digest of the policy bundle.
     #[prost(bytes = "vec", tag = "4")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
     /// Nodes that the voter's operator has declared gone. The quorum is computed without them (`quorum_without`).
@@ -66,8 +78,10 @@ pub struct BundleVetoBody {
     /// The node's cluster.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
+    /// The version number of the policy bundle.
     #[prost(uint64, tag = "2")]
     pub version: u64,
+    /// The digest of the policy bundle.
     #[prost(bytes = "vec", tag = "3")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
     /// Digest of the client's intent that asked for it.
@@ -86,7 +100,7 @@ pub struct FreezeBody {
     /// The frozen key. Empty for the whole cluster.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// The id that the node chose for it.
+    /// The ID that the node chose for the freeze.
     #[prost(bytes = "vec", tag = "3")]
     pub id: ::prost::alloc::vec::Vec<u8>,
     /// Digest of the client's intent that asked for it.
@@ -105,16 +119,17 @@ pub struct UnfreezeBody {
     /// Digest of the client's intent that asked for it.
     #[prost(bytes = "vec", tag = "2")]
     pub intent: ::prost::alloc::vec::Vec<u8>,
-    /// The freezes to lift; at least one and at most `LIFTS_MAX`.
+    /// The freezes to lift; at least one and at most 64.
     #[prost(message, repeated, tag = "3")]
     pub lifts: ::prost::alloc::vec::Vec<FreezeNameBody>,
 }
 /// The permanent identifier of a freeze.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeNameBody {
+    /// The node that imposed the freeze.
     #[prost(string, tag = "1")]
     pub by: ::prost::alloc::string::String,
-    /// The id that the node chose for it.
+    /// The ID that the node chose for the freeze.
     #[prost(bytes = "vec", tag = "2")]
     pub id: ::prost::alloc::vec::Vec<u8>,
 }
@@ -155,21 +170,26 @@ pub struct AcceptanceBody {
     #[prost(uint64, tag = "4")]
     pub at_ms: u64,
 }
-/// The parameters of a new threshold key. `tally.v1.KeySpecBody` documents the fields.
+/// The parameters of a new threshold key. The public API calls it `tally.v1.KeySpecBody`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeySpecBody {
+    /// 1 = ecdsa-secp256k1, 2 = ed25519, 3 = schnorr-secp256k1-taproot.
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
+    /// The number of shares needed to sign.
     #[prost(uint32, tag = "2")]
     pub t: u32,
+    /// The number of nodes that hold a share.
     #[prost(uint32, tag = "3")]
     pub n: u32,
+    /// 1 = transaction, 2 = message, 3 = raw (schnorr-secp256k1-taproot only).
     #[prost(uint32, tag = "4")]
     pub purpose: u32,
 }
-/// Digests to sign. `tally.v1.RawDigestList` documents the fields.
+/// Digests to sign. The public API calls it `tally.v1.RawDigestList`.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct RawDigestList {
+    /// The 1 to 100 digests to sign.
     #[prost(message, repeated, tag = "1")]
     pub digests: ::prost::alloc::vec::Vec<RawDigestBody>,
 }
@@ -186,150 +206,206 @@ pub struct RawDigestBody {
     #[prost(bytes = "vec", tag = "3")]
     pub merkle_root: ::prost::alloc::vec::Vec<u8>,
 }
-/// A Solana transaction to sign. `tally.v1.SolanaTransaction` documents the fields.
+/// A Solana transaction to sign. The public API calls it `tally.v1.SolanaTransaction`.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct SolanaTransactionBody {
+    /// A legacy or version 0 transaction as wallets serialise it, with zeros for missing signatures. The transaction's
+    /// message alone is also accepted.
     #[prost(bytes = "vec", tag = "1")]
     pub transaction: ::prost::alloc::vec::Vec<u8>,
+    /// The child keys that sign. Empty selects the intent's path.
     #[prost(message, repeated, tag = "2")]
     pub signers: ::prost::alloc::vec::Vec<SolanaSignerBody>,
+    /// The wallets, in Base58, whose associated token accounts the transaction pays but does not create.
     #[prost(string, repeated, tag = "3")]
     pub payees: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The mints, in Base58, of transfers that do not specify their mint.
     #[prost(string, repeated, tag = "4")]
     pub mints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A child key that signs a Solana transaction.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SolanaSignerBody {
+    /// The full derivation path of the child key. It must begin with the intent's path.
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
-/// The policy bundle to veto. `tally.v1.VetoSpecBody` documents the fields.
+/// The policy bundle to veto. The public API calls it `tally.v1.VetoSpecBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VetoSpecBody {
+    /// The version number of the policy bundle.
     #[prost(uint64, tag = "1")]
     pub version: u64,
+    /// The digest of the policy bundle.
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
 }
-/// The scope to freeze or unfreeze. `tally.v1.FreezeSpecBody` documents the fields.
+/// The scope to freeze or unfreeze. The public API calls it `tally.v1.FreezeSpecBody`.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct FreezeSpecBody {
+    /// 1 = the whole cluster, 2 = one key.
     #[prost(uint32, tag = "1")]
     pub scope: u32,
+    /// The key name. Empty for the whole cluster.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
     /// The freezes to lift. Empty in a request to freeze.
     #[prost(message, repeated, tag = "3")]
     pub lifts: ::prost::alloc::vec::Vec<FreezeNameBody>,
 }
-/// The creation or change of a key-encryption key (KEK). `tally.v1.KekSpecBody` documents the fields.
+/// The creation or change of a key-encryption key (KEK). The public API calls it `tally.v1.KekSpecBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KekSpecBody {
+    /// 1 = create, 2 = rotate, 3 = disable, 4 = enable, 5 = destroy, 6 = cancel a destruction, 7 = copy to the standby
+    /// HSM.
     #[prost(uint32, tag = "1")]
     pub change: u32,
+    /// The KEK version that the change applies to. 0 for a creation or a rotation.
     #[prost(uint32, tag = "2")]
     pub version: u32,
+    /// The delay before a destruction, in seconds. The minimum is a day, unless the node is configured otherwise. The
+    /// maximum is 30 days.
     #[prost(uint32, tag = "3")]
     pub delay_s: u32,
+    /// For a new KEK, the name of the home node, whose HSM will hold it.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
 }
-/// The parameters of a refresh, repair or reshare. `tally.v1.ShareOrderBody` documents the fields.
+/// The parameters of a refresh, repair or reshare. The public API calls it `tally.v1.ShareOrderBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareChangeBody {
+    /// The key's current epoch.
     #[prost(uint32, tag = "1")]
     pub from: u32,
+    /// The new threshold, for a reshare.
     #[prost(uint32, tag = "2")]
     pub t: u32,
+    /// Node names in ascending order. A repair lists the nodes that have lost their shares. A reshare lists the new share
+    /// holders.
     #[prost(string, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The parameters of an operation with a KEK. `tally.v1.WrapSpecBody` documents the fields.
+/// The parameters of an operation with a KEK. The public API calls it `tally.v1.WrapSpecBody`.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct WrapSpecBody {
+    /// The encryption context: at most 16 pairs, ordered by key, without duplicate keys.
     #[prost(message, repeated, tag = "1")]
     pub context: ::prost::alloc::vec::Vec<ContextPair>,
+    /// The same value as the intent's action, 4 to 7.
     #[prost(uint32, tag = "2")]
     pub call: u32,
+    /// The KEK version to wrap with. 0 selects the newest enabled version. Omit it for an unwrap.
     #[prost(uint32, tag = "3")]
     pub version: u32,
+    /// The length of the data key to generate, 16 to 64 bytes.
     #[prost(uint32, tag = "4")]
     pub bytes: u32,
+    /// Whether to return the plaintext of the generated data key.
     #[prost(bool, tag = "5")]
     pub plaintext: bool,
+    /// For an unwrap or rewrap, the SHA-256 of the wrapped data. For a wrap, the SHA-256 of three fields:
+    /// "tally/v1/wrap-plaintext", a salt of 32 random bytes, and the plaintext. Each field is prefixed with its length as
+    /// eight big-endian bytes.
     #[prost(bytes = "vec", tag = "6")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
 }
-/// One pair of an encryption context. `tally.v1.ContextPair` documents the fields.
+/// One pair of an encryption context. The public API calls it `tally.v1.ContextPair`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContextPair {
+    /// The pair's name: 1 to 128 bytes, without `=` or control characters.
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
+    /// The pair's value: at most 256 bytes, without control characters.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-/// The parameters of a new token domain. `tally.v1.TokenDomainBody` documents the fields.
+/// The parameters of a new token domain. The public API calls it `tally.v1.TokenDomainBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenDomainBody {
+    /// The tenant that owns the token domain.
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
+    /// The name of the token domain.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "3")]
     pub home: ::prost::alloc::string::String,
+    /// The card token format: 1 = opaque, 2 = uuid, 3 = num19, 4 = bin6-last4-alnum, 5 = bin6-last4-luhn-invalid, 6 =
+    /// bin8-last4-alnum.
     #[prost(uint32, tag = "4")]
     pub format: u32,
+    /// 1 = always issue a new card token, 2 = reuse it for the same card, 3 = reuse it for the same card and subject.
     #[prost(uint32, tag = "5")]
     pub reuse: u32,
+    /// The mode: 1 = the HSM encrypts card numbers (strict), 2 = the node encrypts them in its memory (hybrid), 3 = they
+    /// are not stored (one-way).
     #[prost(uint32, tag = "6")]
     pub keeping: u32,
+    /// The number of times that each card token may be revealed. 0 means unlimited.
     #[prost(uint32, tag = "7")]
     pub uses: u32,
+    /// The lifetime of a card token, in seconds. 0 means unlimited.
     #[prost(uint32, tag = "8")]
     pub life_s: u32,
+    /// The accepted card brands, in ascending order. Empty accepts all brands.
     #[prost(uint32, repeated, tag = "9")]
     pub brands: ::prost::alloc::vec::Vec<u32>,
 }
-/// A change to a token domain. `tally.v1.DomainChangeBody` documents the fields.
+/// A change to a token domain. The public API calls it `tally.v1.DomainChangeBody`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DomainChangeBody {
+    /// 1 = rotate, 2 = shred, 3 = pause, 4 = continue, 5 = retire, 6 = suspend, 7 = resume, 8 = delete.
     #[prost(uint32, tag = "1")]
     pub change: u32,
+    /// The key that a rotate, pause, continue or retire applies to: 1 = KEK, 2 = data key, 3 = blind-index key.
     #[prost(uint32, tag = "2")]
     pub key: u32,
+    /// The key version to retire.
     #[prost(uint32, tag = "3")]
     pub version: u32,
 }
-/// An operation on card tokens. `tally.v1.TokenCallBody` documents the fields.
+/// An operation on card tokens. The public API calls it `tally.v1.TokenCallBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenCallBody {
+    /// The intent's action.
     #[prost(uint32, tag = "1")]
     pub action: u32,
+    /// The purpose of the operation, as the policy names it.
     #[prost(string, tag = "2")]
     pub purpose: ::prost::alloc::string::String,
+    /// The card token to reveal, show, suspend, resume or delete.
     #[prost(string, tag = "3")]
     pub token: ::prost::alloc::string::String,
+    /// The form in which to reveal the card number: 1 = full, 2 = masked, 3 = BIN and last four digits.
     #[prost(uint32, tag = "4")]
     pub form: u32,
+    /// The commitment to a card number and its subject.
     #[prost(bytes = "vec", tag = "5")]
     pub card: ::prost::alloc::vec::Vec<u8>,
+    /// The commitment to a subject.
     #[prost(bytes = "vec", tag = "6")]
     pub subject: ::prost::alloc::vec::Vec<u8>,
+    /// The maximum number of rows, for a stream.
     #[prost(uint32, tag = "7")]
     pub rows_max: u32,
+    /// The 16-byte ID of the import, if the stream is part of one. `source` is the SHA-256 of the imported file.
     #[prost(bytes = "vec", tag = "8")]
     pub import: ::prost::alloc::vec::Vec<u8>,
+    /// The SHA-256 of the imported file, if the stream is part of an import.
     #[prost(bytes = "vec", tag = "9")]
     pub source: ::prost::alloc::vec::Vec<u8>,
 }
-/// The parameters of a new HSM key. `tally.v1.HsmKeySpecBody` documents the fields.
+/// The parameters of a new HSM key. The public API calls it `tally.v1.HsmKeySpecBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
+    /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072.
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
+    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
+    /// The name of the home node, whose HSM will hold the key.
     #[prost(string, tag = "3")]
     pub home: ::prost::alloc::string::String,
 }
@@ -349,7 +425,7 @@ pub struct Envelope {
 /// One signature of an envelope.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Signature {
-    /// Text of the key that signed; a hint that is never trusted.
+    /// The signing key in text form, such as `ed25519:HEX`. It is only a hint, because the signature does not cover it.
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
     /// Ed25519: 64 bytes. P-256: r and s, 64 bytes, low s.
@@ -359,16 +435,16 @@ pub struct Signature {
 /// The public record of a threshold key in one epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRecordBody {
-    /// Cluster that made it.
+    /// The cluster that created the key.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
     /// Its name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Tenant whose request made it.
+    /// The tenant whose request created the key.
     #[prost(string, tag = "3")]
     pub tenant: ::prost::alloc::string::String,
-    /// The request that made it.
+    /// The ID of the request that created the key.
     #[prost(bytes = "vec", tag = "4")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     /// Numbered as in `tally.v1.KeySpecBody`.
@@ -405,16 +481,16 @@ pub struct KeyRecordBody {
 /// The public record of an HSM key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeyRecordBody {
-    /// Cluster that made it.
+    /// The cluster that created the key.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
     /// Its name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Tenant whose request made it.
+    /// The tenant whose request created the key.
     #[prost(string, tag = "3")]
     pub tenant: ::prost::alloc::string::String,
-    /// The request that made it.
+    /// The ID of the request that created the key.
     #[prost(bytes = "vec", tag = "4")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     /// Numbered as in `tally.v1.HsmKeySpecBody`.
@@ -426,12 +502,16 @@ pub struct HsmKeyRecordBody {
     /// The node whose HSM holds the key.
     #[prost(string, tag = "7")]
     pub home: ::prost::alloc::string::String,
+    /// The SubjectPublicKeyInfo of a signing key. Empty for other keys.
     #[prost(bytes = "vec", tag = "8")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
+    /// The 16-byte HSM object ID of a KEK's first version. Empty for other keys.
     #[prost(bytes = "vec", tag = "9")]
     pub kek_id: ::prost::alloc::vec::Vec<u8>,
+    /// The 3-byte key check value of a KEK's first version. Empty for other keys.
     #[prost(bytes = "vec", tag = "10")]
     pub check_value: ::prost::alloc::vec::Vec<u8>,
+    /// The SHA-256 of a token domain's specification. Empty for other keys.
     #[prost(bytes = "vec", tag = "11")]
     pub spec: ::prost::alloc::vec::Vec<u8>,
 }
@@ -453,7 +533,7 @@ pub struct RetirementBody {
     /// Tenant of the key and of the request.
     #[prost(string, tag = "5")]
     pub tenant: ::prost::alloc::string::String,
-    /// The request that asks for it.
+    /// The ID of the request for this change.
     #[prost(bytes = "vec", tag = "6")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     /// Digest of that request's intent.
@@ -466,7 +546,7 @@ pub struct EpochVoteBody {
     /// The record of the new shares.
     #[prost(bytes = "vec", tag = "1")]
     pub record: ::prost::alloc::vec::Vec<u8>,
-    /// The request that asks for them; its tenant is the key's.
+    /// The ID of the request for the new shares. The request belongs to the key's tenant.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     /// Digest of that request's intent.
@@ -479,6 +559,7 @@ pub struct ManifestBody {
     /// The sequence number among the machine's manifests.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
+    /// The time at which the manifest was signed, in Unix milliseconds.
     #[prost(uint64, tag = "2")]
     pub made_ms: u64,
     /// The digest of each key's file.
@@ -488,138 +569,206 @@ pub struct ManifestBody {
         ::prost::alloc::vec::Vec<u8>,
     >,
 }
-/// A client's signed request. `tally.v1.IntentBody` documents the fields.
+/// A client's signed request. The public API calls it `tally.v1.IntentBody`.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct IntentBody {
+    /// The idempotency key: 16 random bytes. It permanently identifies one intent within the tenant.
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The tenant of the request.
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
+    /// The client that signs this message.
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
+    /// 1 = sign, 2 = create key, 3 = create HSM key, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap, 8 = create
+    /// KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key, 24 = refresh, 25 = repair, 26 =
+    /// reshare, 30 = veto. The requests of TokenService use 40 to 50.
     #[prost(uint32, tag = "4")]
     pub action: u32,
+    /// The name of the key that the request is for.
     #[prost(string, tag = "5")]
     pub key: ::prost::alloc::string::String,
+    /// The derivation path: at most 5 non-hardened BIP-32 indices. Empty selects the key itself.
     #[prost(uint32, repeated, tag = "6")]
     pub path: ::prost::alloc::vec::Vec<u32>,
+    /// The kind of content. 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, only
+    /// for HSM and Taproot keys with the purpose raw), 5 = bank payment file (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 =
+    /// WrapSpecBody, 8 = KekSpecBody, 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content (to retire or destroy a
+    /// key), 24 = ShareOrderBody, 30 = VetoSpecBody, 40 = TokenDomainBody, 41 = DomainChangeBody, 42 = TokenCallBody, 50 =
+    /// typed data (EIP-712, JSON), 51 = message with the EIP-191 prefix. Edition 2 of the policy bundle adds 52 =
+    /// RawDigestList, 60 = PSBT (binary, version 0 or 2), 61 = BIP-322 message, 62 = SolanaTransaction, 63 = text of a
+    /// Solana off-chain message. Kinds 60 to 63 require a transaction key.
     #[prost(uint32, tag = "7")]
     pub kind: u32,
+    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data and kinds 60 to 63. Otherwise empty.
     #[prost(string, tag = "8")]
     pub chain: ::prost::alloc::string::String,
+    /// The payload to sign, or the parameters of another action. `kind` determines its format. Empty if the content is
+    /// detached (see `content_sha256`).
     #[prost(bytes = "vec", tag = "9")]
     pub content: ::prost::alloc::vec::Vec<u8>,
+    /// The purpose that the client expects the key to have: 1 = transaction, 2 = message, 3 = raw, 4 = wrap, 5 = tokenize.
     #[prost(uint32, tag = "10")]
     pub purpose: u32,
+    /// The start of the validity period, in Unix milliseconds.
     #[prost(uint64, tag = "11")]
     pub not_before_ms: u64,
+    /// The expiry time. It is at most ten minutes after `not_before_ms`, or a day if the request needs approval.
     #[prost(uint64, tag = "12")]
     pub expires_at_ms: u64,
+    /// The lowest version of the policy bundle under which a node may decide on the request.
     #[prost(uint64, tag = "13")]
     pub min_bundle_version: u64,
+    /// A human-readable note of at most 256 bytes, without control characters.
     #[prost(string, tag = "14")]
     pub note: ::prost::alloc::string::String,
+    /// The cluster that the intent is for. Any other cluster rejects it.
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
+    /// The SHA-256 of a bank payment file or PSBT that was uploaded to ContentService. `content_size` is its length, at
+    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later.
     #[prost(bytes = "vec", tag = "16")]
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
+    /// The length of the detached content in bytes, or 0 if the content is in `content`.
     #[prost(uint64, tag = "17")]
     pub content_size: u64,
+    /// Risk providers' signed `AttestationBody` messages about a signing request: at most 8, one from each provider,
+    /// ordered by provider name. Requires bundle edition 2 or later.
     #[prost(message, repeated, tag = "18")]
     pub attestations: ::prost::alloc::vec::Vec<Envelope>,
 }
-/// The content of an intent with an exact action.
+/// The content of an intent with an exact action: a named subtype of the intent's `action`, which allows new actions to
+/// be added without changing that list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExactContent {
+    /// The name of the exact action: 1 to 64 characters out of `a-z`, `0-9` and `_`.
     #[prost(string, tag = "1")]
     pub action: ::prost::alloc::string::String,
+    /// The parameters or payload of that action.
     #[prost(bytes = "vec", tag = "2")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
-/// An approver's decision on a request. `tally.v1.ApprovalBody` documents the fields.
+/// An approver's decision on a request. The public API calls it `tally.v1.ApprovalBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApprovalBody {
+    /// The name of the cluster.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
+    /// The tenant of the request.
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
+    /// The request ID: 16 bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the client's intent: SHA-256 of its DSSE pre-authentication encoding.
     #[prost(bytes = "vec", tag = "4")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    /// The SHA-256 of two fields: "tally/v1/summary" and the text that the approver was shown. Each field is prefixed with
+    /// its length as eight big-endian bytes.
     #[prost(bytes = "vec", tag = "5")]
     pub summary_digest: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the policy bundle under which the approver's summary was produced.
     #[prost(bytes = "vec", tag = "6")]
     pub bundle: ::prost::alloc::vec::Vec<u8>,
     /// 1 = approve, 2 = reject.
     #[prost(uint32, tag = "7")]
     pub verdict: u32,
+    /// The approver's name.
     #[prost(string, tag = "8")]
     pub approver: ::prost::alloc::string::String,
+    /// The time at which the approval expires, at most a day from now.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
+    /// The approver's explanation for a rejection: one line of at most 256 bytes. It must be empty in an approval.
+    /// Requires edition 2 or later.
     #[prost(string, tag = "10")]
     pub reason: ::prost::alloc::string::String,
 }
-/// A client's cancellation of its request. `tally.v1.CancellationBody` documents the fields.
+/// A client's cancellation of its request. The public API calls it `tally.v1.CancellationBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancellationBody {
+    /// The name of the cluster.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
+    /// The tenant of the request.
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
+    /// The client that signs this message.
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
+    /// The request ID, 16 bytes.
     #[prost(bytes = "vec", tag = "4")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the intent to cancel.
     #[prost(bytes = "vec", tag = "5")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    /// The name of the key that the request is for.
     #[prost(string, tag = "6")]
     pub key: ::prost::alloc::string::String,
+    /// The action, as in the IntentBody.
     #[prost(uint32, tag = "7")]
     pub action: u32,
 }
-/// A client's report on a signed transaction. `tally.v1.OutcomeBody` documents the fields.
+/// A client's report on a signed transaction. The public API calls it `tally.v1.OutcomeBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OutcomeBody {
+    /// The name of the cluster.
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
+    /// The tenant of the request.
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
+    /// The client that signs this message.
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
+    /// The request ID: 16 bytes.
     #[prost(bytes = "vec", tag = "4")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The digest of the client's intent: SHA-256 of its DSSE pre-authentication encoding.
     #[prost(bytes = "vec", tag = "5")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    /// 1 = sent, 2 = final, 3 = failed.
     #[prost(uint32, tag = "6")]
     pub progress: u32,
+    /// The transaction hash or the bank's reference. It has up to 128 characters: letters, digits and `._:/-`.
     #[prost(string, tag = "7")]
     pub transaction: ::prost::alloc::string::String,
+    /// The time of the outcome, by the client's clock. If a request has several outcomes, the latest one applies.
     #[prost(uint64, tag = "8")]
     pub at_ms: u64,
 }
-/// A risk provider's assessment of a request. `tally.v1.SourceStatementBody` documents the fields.
+/// A risk provider's assessment of a request. The public API calls it `tally.v1.SourceStatementBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttestationBody {
+    /// The risk provider's name in sources.toml.
     #[prost(string, tag = "1")]
     pub source: ::prost::alloc::string::String,
+    /// The digest of the assessed intent, without its attestations.
     #[prost(bytes = "vec", tag = "2")]
     pub subject: ::prost::alloc::vec::Vec<u8>,
+    /// The version of the provider's model or lists. `model` and `verdict` each have 1 to 64 characters from `a-z A-Z 0-9
+    /// . _ -`.
     #[prost(string, tag = "3")]
     pub model: ::prost::alloc::string::String,
+    /// The provider's numeric score, if it gives one.
     #[prost(uint32, optional, tag = "4")]
     pub score: ::core::option::Option<u32>,
+    /// The provider's verdict, such as `clear`. Empty if it gives none.
     #[prost(string, tag = "5")]
     pub verdict: ::prost::alloc::string::String,
+    /// The time at which the attestation expires. If a request needs approval, its attestations must stay valid until it
+    /// is signed.
     #[prost(uint64, tag = "6")]
     pub expires_at_ms: u64,
 }
-/// A client's request to a risk provider. `tally.v1.SourceRequest` documents the fields.
+/// A client's request to a risk provider. The public API calls it `tally.v1.SourceRequest`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttestationRequest {
+    /// The encoded `IntentBody` that the client is about to sign, without attestations.
     #[prost(bytes = "vec", tag = "1")]
     pub intent: ::prost::alloc::vec::Vec<u8>,
+    /// The intent's detached content, if it has any. Check it against `content_sha256`.
     #[prost(bytes = "vec", tag = "2")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
@@ -638,13 +787,13 @@ pub struct SigningVoteBody {
     /// The attempt number. A node has one vote for each (tenant, request, attempt).
     #[prost(uint32, tag = "4")]
     pub attempt: u32,
-    /// Nodes of S, in the order of their party index.
+    /// The signer set S: the nodes that sign in this attempt, ordered by party index.
     #[prost(string, repeated, tag = "5")]
     pub signers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The digest to be signed.
     #[prost(bytes = "vec", tag = "6")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
-    /// Names the one-time material of this session: hash of the presignature's R or of the FROST commitment list, with
+    /// Identifies the session's signing nonces: a hash of the presignature's R or of the FROST commitment list, with
     /// S and the session id. A vote binds it to `digest`, so a second use needs a second certificate.
     #[prost(bytes = "vec", tag = "7")]
     pub nonce_binding: ::prost::alloc::vec::Vec<u8>,
@@ -684,19 +833,23 @@ pub struct AbandonBody {
 /// The limit reservations of a vote.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct ReservationsBody {
+    /// The time at which the leader issued the reservations, by its own clock, in Unix milliseconds.
     #[prost(uint64, tag = "1")]
     pub issued_at_ms: u64,
+    /// One reservation for each limit bucket that the request is charged to, ordered by bucket ID.
     #[prost(message, repeated, tag = "2")]
     pub buckets: ::prost::alloc::vec::Vec<BucketReservationBody>,
 }
 /// A reservation in one limit bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketReservationBody {
+    /// The 32-byte ID of the limit bucket.
     #[prost(bytes = "vec", tag = "1")]
     pub bucket: ::prost::alloc::vec::Vec<u8>,
     /// The limit's maximum: 16 bytes, big-endian.
     #[prost(bytes = "vec", tag = "2")]
     pub max: ::prost::alloc::vec::Vec<u8>,
+    /// The length of the limit's time window, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub window_ms: u64,
     /// The start and end of each range, sixteen big-endian bytes each.

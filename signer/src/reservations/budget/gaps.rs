@@ -24,7 +24,7 @@ pub(super) struct Gaps {
 
 impl Gaps {
     /// Creates an entirely free bucket of `max` units.
-    pub(super) fn of(max: u128) -> Self {
+    pub(super) fn new(max: u128) -> Self {
         let mut gaps = Self { max, by_position: BTreeMap::new(), by_size: BTreeSet::new() };
         Interval::new(0, max).into_iter().for_each(|bucket| gaps.insert(bucket));
         gaps
@@ -39,7 +39,7 @@ impl Gaps {
     }
 
     /// Frees the part of a range that lies within the bucket.
-    pub(super) fn release(&mut self, range: Interval) {
+    pub(super) fn mark_free(&mut self, range: Interval) {
         let Some(mut free) = Interval::new(range.from(), range.to().min(self.max)) else { return };
         // A gap that begins where the range ends also touches it.
         while let Some(gap) = self.last_before(free.to().saturating_add(1)).filter(|gap| gap.to() >= free.from()) {
@@ -105,13 +105,13 @@ impl Gaps {
 
 /// The first gaps, until [`CANDIDATES`] of them are untouched by `excluded`.
 fn choose(gaps: impl Iterator<Item = Interval>, excluded: &[Interval]) -> Vec<Interval> {
-    let mut whole = 0;
-    let enough = |gap: &Interval| {
-        let before = whole;
-        whole += usize::from(subtract(*gap, excluded) == [*gap]);
+    let mut untouched = 0;
+    let needs_more = |gap: &Interval| {
+        let before = untouched;
+        untouched += usize::from(subtract(*gap, excluded) == [*gap]);
         before < CANDIDATES
     };
-    gaps.take(SCANNED_MAX).take_while(enough).collect()
+    gaps.take(SCANNED_MAX).take_while(needs_more).collect()
 }
 
 fn range(from: u128, units: u128) -> Option<Interval> {

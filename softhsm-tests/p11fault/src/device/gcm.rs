@@ -4,7 +4,7 @@
 //! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
 //! forwarded to.
 
-use super::{Device, in_session, inward, items};
+use super::{Device, in_session, items, to_real_handle};
 use cryptoki_sys::*;
 
 /// CloudHSM's "16 KB", read as the smaller number.
@@ -18,7 +18,7 @@ pub unsafe extern "C" fn encrypt_init(
     mechanism: *mut CK_MECHANISM,
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    let (key, mut appended) = (inward(session, key), Vec::new());
+    let (key, mut appended) = (to_real_handle(session, key), Vec::new());
     // SAFETY: the host's arguments; the parameter of AES-GCM is a `CK_GCM_PARAMS`, and its copy outlives the call.
     unsafe {
         if (*mechanism).mechanism == CKM_AES_GCM {
@@ -67,7 +67,7 @@ pub unsafe extern "C" fn decrypt_init(
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
     // SAFETY: the host's arguments.
-    unsafe { real!(C_DecryptInit(session, mechanism, inward(session, key))) }
+    unsafe { real!(C_DecryptInit(session, mechanism, to_real_handle(session, key))) }
 }
 
 pub unsafe extern "C" fn decrypt(

@@ -4,7 +4,7 @@
 //! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
 //! forwarded to.
 
-use super::{Device, inward, is_unsupported, items, outward};
+use super::{Device, is_unsupported, items, to_emulated_handle, to_real_handle};
 use cryptoki_sys::*;
 
 fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {
@@ -13,7 +13,7 @@ fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {
 
 /// # Safety
 /// `template` has `count` attributes, each with its value.
-unsafe fn refuses(template: *mut CK_ATTRIBUTE, count: CK_ULONG) -> bool {
+unsafe fn is_template_rejected(template: *mut CK_ATTRIBUTE, count: CK_ULONG) -> bool {
     // SAFETY: by this function's contract; `CKA_PRIVATE` is one byte.
     unsafe {
         items(template, count).iter().any(|attribute| match attribute.type_ {
@@ -32,11 +32,11 @@ pub unsafe extern "C" fn create_object(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if refuses(template, count) {
+        if is_template_rejected(template, count) {
             return CKR_TEMPLATE_INCONSISTENT;
         }
         real!(C_CreateObject(session, template, count, made));
-        outward(session, &mut *made);
+        to_emulated_handle(session, &mut *made);
     }
     CKR_OK
 }
@@ -50,15 +50,15 @@ pub unsafe extern "C" fn copy_object(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        real!(C_CopyObject(session, inward(session, object), template, count, made));
-        outward(session, &mut *made);
+        real!(C_CopyObject(session, to_real_handle(session, object), template, count, made));
+        to_emulated_handle(session, &mut *made);
     }
     CKR_OK
 }
 
 pub unsafe extern "C" fn destroy_object(session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE) -> CK_RV {
     // SAFETY: the call takes only integers.
-    unsafe { real!(C_DestroyObject(session, inward(session, object))) }
+    unsafe { real!(C_DestroyObject(session, to_real_handle(session, object))) }
 }
 
 pub unsafe extern "C" fn get_attribute_value(
@@ -69,7 +69,7 @@ pub unsafe extern "C" fn get_attribute_value(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        let mut outcome = real!(C_GetAttributeValue(session, inward(session, object), template, count));
+        let mut outcome = real!(C_GetAttributeValue(session, to_real_handle(session, object), template, count));
         for unknown in items(template, count).iter_mut().filter(|attribute| is_unknown(attribute)) {
             (unknown.ulValueLen, outcome) = (CK_UNAVAILABLE_INFORMATION, CKR_ATTRIBUTE_TYPE_INVALID);
         }
@@ -84,7 +84,7 @@ pub unsafe extern "C" fn set_attribute_value(
     count: CK_ULONG,
 ) -> CK_RV {
     // SAFETY: the host's arguments.
-    unsafe { real!(C_SetAttributeValue(session, inward(session, object), template, count)) }
+    unsafe { real!(C_SetAttributeValue(session, to_real_handle(session, object), template, count)) }
 }
 
 pub unsafe extern "C" fn find_objects(
@@ -96,7 +96,7 @@ pub unsafe extern "C" fn find_objects(
     // SAFETY: the host's arguments; the real module has written `count` handles.
     unsafe {
         real!(C_FindObjects(session, found, most, count));
-        items(found, *count).iter_mut().for_each(|handle| outward(session, handle));
+        items(found, *count).iter_mut().for_each(|handle| to_emulated_handle(session, handle));
     }
     CKR_OK
 }
@@ -110,11 +110,11 @@ pub unsafe extern "C" fn generate_key(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if refuses(template, count) {
+        if is_template_rejected(template, count) {
             return CKR_TEMPLATE_INCONSISTENT;
         }
         real!(C_GenerateKey(session, mechanism, template, count, made));
-        outward(session, &mut *made);
+        to_emulated_handle(session, &mut *made);
     }
     CKR_OK
 }
@@ -134,7 +134,7 @@ pub unsafe extern "C" fn generate_key_pair(
         if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
-        if refuses(public, public_count) || refuses(private, private_count) {
+        if is_template_rejected(public, public_count) || is_template_rejected(private, private_count) {
             return CKR_TEMPLATE_INCONSISTENT;
         }
         real!(C_GenerateKeyPair(
@@ -147,8 +147,8 @@ pub unsafe extern "C" fn generate_key_pair(
             made_public,
             made_private
         ));
-        outward(session, &mut *made_public);
-        outward(session, &mut *made_private);
+        to_emulated_handle(session, &mut *made_public);
+        to_emulated_handle(session, &mut *made_private);
     }
     CKR_OK
 }
@@ -156,7 +156,7 @@ pub unsafe extern "C" fn generate_key_pair(
 pub unsafe extern "C" fn wrap_key(
     session: CK_SESSION_HANDLE,
     mechanism: *mut CK_MECHANISM,
-    under: CK_OBJECT_HANDLE,
+    wrapping_key: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
     out: *mut CK_BYTE,
     out_length: *mut CK_ULONG,
@@ -166,14 +166,21 @@ pub unsafe extern "C" fn wrap_key(
         if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
-        real!(C_WrapKey(session, mechanism, inward(session, under), inward(session, key), out, out_length))
+        real!(C_WrapKey(
+            session,
+            mechanism,
+            to_real_handle(session, wrapping_key),
+            to_real_handle(session, key),
+            out,
+            out_length
+        ))
     }
 }
 
 pub unsafe extern "C" fn unwrap_key(
     session: CK_SESSION_HANDLE,
     mechanism: *mut CK_MECHANISM,
-    under: CK_OBJECT_HANDLE,
+    wrapping_key: CK_OBJECT_HANDLE,
     wrapped: *mut CK_BYTE,
     length: CK_ULONG,
     template: *mut CK_ATTRIBUTE,
@@ -185,7 +192,7 @@ pub unsafe extern "C" fn unwrap_key(
         if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
-        if refuses(template, count) {
+        if is_template_rejected(template, count) {
             return CKR_TEMPLATE_INCONSISTENT;
         }
         // SoftHSM refuses the length that a Luna demands.
@@ -194,8 +201,17 @@ pub unsafe extern "C" fn unwrap_key(
         if (*mechanism).mechanism == CKM_AES_KEY_WRAP && left == count {
             return CKR_TEMPLATE_INCOMPLETE;
         }
-        real!(C_UnwrapKey(session, mechanism, inward(session, under), wrapped, length, rest.as_mut_ptr(), left, made));
-        outward(session, &mut *made);
+        real!(C_UnwrapKey(
+            session,
+            mechanism,
+            to_real_handle(session, wrapping_key),
+            wrapped,
+            length,
+            rest.as_mut_ptr(),
+            left,
+            made
+        ));
+        to_emulated_handle(session, &mut *made);
     }
     CKR_OK
 }

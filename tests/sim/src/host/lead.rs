@@ -1,6 +1,6 @@
 //! The simulator's side of `LeaderHost`: calls to peers as packets.
 
-use super::name_of;
+use super::request_key_of;
 use crate::drive::{InboxHandle, drive};
 use crate::packet::{Body, ProposeRequest};
 use crate::tasks::SimHost;
@@ -49,7 +49,7 @@ impl LeaderHost for SimHost {
     type Stage = ();
 
     async fn lock(&self, intent: &Intent) -> Rc<()> {
-        self.until(|cluster, at| cluster.live(at).try_lock(name_of(intent))).await
+        self.until(|cluster, at| cluster.live(at).try_lock(request_key_of(intent))).await
     }
 
     async fn pause(&self, _: Duration) {

@@ -16,7 +16,7 @@ use tally_ports::store::{
     WriteBatch,
 };
 
-const FOUND: &str = "the rules have found the row";
+const ROW_EXISTS: &str = "the rules have found the row";
 
 impl Rows {
     /// Applies a write batch atomically.
@@ -49,9 +49,11 @@ impl Rows {
                 Edit::PutKey(name, row) => _ = self.keys.insert(name.clone(), row),
                 Edit::PutEpoch(row) => _ = self.epochs.insert((row.record.name.clone(), row.record.epoch), *row),
                 Edit::DeleteEpoch(name, epoch) => _ = self.epochs.remove(&(name.clone(), epoch)),
-                Edit::ResetInterrupted(key) => self.interrupted.retain(|(of, _), _| of != key),
+                Edit::ResetInterrupted(key) => self.interrupted.retain(|(row_key, _), _| row_key != key),
                 Edit::ClearPending(request) => _ = self.pending.remove(&request_key(request)),
-                Edit::PutInherited(bound) => _ = self.inherited.insert((bound.tenant.clone(), bound.request), bound),
+                Edit::PutInherited(inherited) => {
+                    _ = self.inherited.insert((inherited.tenant.clone(), inherited.request), inherited)
+                }
                 Edit::CountInterrupted(row) => _ = self.interrupted.insert((row.key.clone(), row.peer.clone()), row),
             }
         }
@@ -86,14 +88,14 @@ impl Rows {
                 self.keys.insert(name, KeyRow { record, request, sealed_share, state, certificate: None, updated_at });
             }
             Write::ActivateKey { name, certificate, at, .. } => {
-                let key = self.keys.get_mut(&name).expect(FOUND);
+                let key = self.keys.get_mut(&name).expect(ROW_EXISTS);
                 (key.state, key.certificate, key.updated_at) = (KeyState::Active, Some(certificate), at);
             }
             Write::PutHsmKey { name, record, intent, .. } => {
                 self.hsm_keys.insert(name, HsmKeyRow { record, intent, certificate: None });
             }
             Write::ActivateHsmKey { name, certificate, .. } => {
-                self.hsm_keys.get_mut(&name).expect(FOUND).certificate = Some(certificate);
+                self.hsm_keys.get_mut(&name).expect(ROW_EXISTS).certificate = Some(certificate);
             }
             Write::Retirement(key, write) => self.store_retirement(key, write),
             Write::Kek(write) => self.store_kek(write),
@@ -128,16 +130,16 @@ impl Rows {
     }
 
     fn reserve(&mut self, reserved_id: ReserveId) {
-        let place = self.requests.values().map(|row| row.position).max().unwrap_or(0) + 1;
+        let position = self.requests.values().map(|row| row.position).max().unwrap_or(0) + 1;
         let key = (reserved_id.tenant.clone(), reserved_id.request);
         self.requests.insert(
             key,
-            RequestRow { updated_at: reserved_id.at, reserved_id, state: RequestState::Received, position: place },
+            RequestRow { updated_at: reserved_id.at, reserved_id, state: RequestState::Received, position },
         );
     }
 
     fn set_state(&mut self, key: &RequestKey, state: RequestState, at: UnixMillis) -> &mut RequestRow {
-        let row = self.requests.get_mut(key).expect(FOUND);
+        let row = self.requests.get_mut(key).expect(ROW_EXISTS);
         (row.state, row.updated_at) = (state, at);
         row
     }
@@ -184,23 +186,29 @@ impl Rows {
     fn store_retirement(&mut self, key: KeyName, write: RetirementWrite) {
         match write {
             RetirementWrite::Certified { stage: end, certificate } => {
-                self.retirements.insert(key.clone(), RetirementRow { key, state: end.certified(), certificate });
+                self.retirements
+                    .insert(key.clone(), RetirementRow { key, state: end.state_once_certified(), certificate });
             }
             RetirementWrite::Destroyable => {}
             RetirementWrite::EraseShare => _ = self.keys.entry(key).and_modify(|row| row.sealed_share.clear()),
-            RetirementWrite::Erased => self.retirements.get_mut(&key).expect(FOUND).state = RetirementState::Destroyed,
+            RetirementWrite::Erased => {
+                self.retirements.get_mut(&key).expect(ROW_EXISTS).state = RetirementState::Destroyed
+            }
         }
     }
 
     fn store_kek(&mut self, write: KekWrite) {
         match write {
-            KekWrite::Put { kek, version, transfer } => {
-                self.keks.insert((kek.clone(), version.number), KekVersionRow { kek, version, transfer, wraps: 0 });
+            KekWrite::Put { kek, version, wrapped_for_standby: transfer } => {
+                self.keks.insert(
+                    (kek.clone(), version.number),
+                    KekVersionRow { kek, version, wrapped_for_standby: transfer, wraps: 0 },
+                );
             }
             KekWrite::Change { kek, number, to, .. } => {
-                self.keks.get_mut(&(kek, number)).expect(FOUND).version.state = to;
+                self.keks.get_mut(&(kek, number)).expect(ROW_EXISTS).version.state = to;
             }
-            KekWrite::Use { kek, number, .. } => self.keks.get_mut(&(kek, number)).expect(FOUND).wraps += 1,
+            KekWrite::Use { kek, number, .. } => self.keks.get_mut(&(kek, number)).expect(ROW_EXISTS).wraps += 1,
         }
     }
 

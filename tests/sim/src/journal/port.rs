@@ -1,4 +1,5 @@
-//! Implements the [`Store`] trait for a simulated disk, so that the same contract tests run against it as against SQLite.
+//! Implements the [`Store`] trait for a simulated disk, so that the same contract tests run against it as against
+//! SQLite.
 
 use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};

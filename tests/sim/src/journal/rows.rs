@@ -15,7 +15,7 @@ use tally_domain::{
 };
 use tally_ports::hsm::KekId;
 use tally_ports::store::rules::{
-    ActiveBundle, Activity, KeyBlockers, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+    ActiveBundle, Activity, KeyBlockers, Progress, Read, RequestBlockers, RequestRef, StoredAttempt, Tables,
 };
 use tally_ports::store::{
     ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow, FreezeState,
@@ -45,7 +45,7 @@ pub(super) struct Rows {
     pub freezes: BTreeMap<FreezeName, FreezeState>,
     pub unfreezes: BTreeMap<Digest, UnfreezeRow>,
     pub state_sync: Option<StateSyncRow>,
-    pub tellers: BTreeMap<NodeName, SyncSourceRow>,
+    pub sync_source_rows: BTreeMap<NodeName, SyncSourceRow>,
     pub inherited: BTreeMap<RequestKey, InheritedRequest>,
     pub synced_names: BTreeMap<KeyName, BTreeMap<NodeName, SyncedKeyName>>,
     pub active_bundle: Option<ActiveBundle>,
@@ -83,7 +83,7 @@ pub(super) fn has_ended(row: &PendingApprovalRow) -> bool {
 
 impl Rows {
     pub fn attempts_at(&self, key: &RequestKey) -> impl Iterator<Item = &AttemptRow> {
-        self.attempts.iter().filter(move |((of, _), _)| of == key).map(|(_, stored)| &stored.row)
+        self.attempts.iter().filter(move |((row_key, _), _)| row_key == key).map(|(_, stored)| &stored.row)
     }
 
     pub fn verdicts_on(&self, key: &RequestKey) -> impl Iterator<Item = &ApprovalRow> {
@@ -115,7 +115,7 @@ impl Tables for Rows {
         let key = request_key(request);
         Ok(self.requests.get(&key).map(|row| {
             let result = if let RequestState::Completed(result) = &row.state { Some(result.clone()) } else { None };
-            Progress { result, waited: self.pending.contains_key(&key) }
+            Progress { result, awaited_approval: self.pending.contains_key(&key) }
         }))
     }
 
@@ -129,9 +129,9 @@ impl Tables for Rows {
         })
     }
 
-    fn objections(&self, request: RequestRef<'_>) -> Read<Objections> {
+    fn request_blockers(&self, request: RequestRef<'_>) -> Read<RequestBlockers> {
         let key = request_key(request);
-        Ok(Objections { rejected_by: self.rejected_by(&key), cancelled: self.cancellations.contains_key(&key) })
+        Ok(RequestBlockers { rejected_by: self.rejected_by(&key), cancelled: self.cancellations.contains_key(&key) })
     }
 
     fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>> {
@@ -167,7 +167,7 @@ impl Tables for Rows {
     }
 
     fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>> {
-        Ok(self.keks.keys().filter(|(of, _)| of == kek).map(|(_, number)| *number).max())
+        Ok(self.keks.keys().filter(|(row_key, _)| row_key == kek).map(|(_, number)| *number).max())
     }
 
     fn has_kek_id(&self, id: KekId) -> Read<bool> {
@@ -178,7 +178,7 @@ impl Tables for Rows {
         Ok(self.freezes.contains_key(name))
     }
 
-    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
+    fn key_blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
         let in_force = self.freezes.iter().filter_map(|(name, state)| match state {
             FreezeState::InForce { scope, .. } => Some((name.clone(), scope.clone())),
             FreezeState::Lifted => None,
@@ -191,7 +191,7 @@ impl Tables for Rows {
     }
 
     fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
-        Ok(self.tellers.values().cloned().collect())
+        Ok(self.sync_source_rows.values().cloned().collect())
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
@@ -215,7 +215,7 @@ impl Tables for Rows {
     }
 
     fn vetoed_by(&self, bundle: &Digest) -> Read<Vec<NodeName>> {
-        Ok(self.vetoes.keys().filter(|(of, _)| of == bundle).map(|(_, by)| by.clone()).collect())
+        Ok(self.vetoes.keys().filter(|(row_key, _)| row_key == bundle).map(|(_, by)| by.clone()).collect())
     }
 
     fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>> {

@@ -15,7 +15,7 @@ impl Rows {
     pub fn store_state_sync(&mut self, write: StateSyncWrite) {
         match write {
             StateSyncWrite::Begin { needed } => self.state_sync = Some(StateSyncRow { needed, finished: false }),
-            StateSyncWrite::Progress(row) => _ = self.tellers.insert(row.sync_source.clone(), row),
+            StateSyncWrite::Progress(row) => _ = self.sync_source_rows.insert(row.sync_source.clone(), row),
             // The rules turn it into another edit.
             StateSyncWrite::Request(_) => {}
             StateSyncWrite::Reservation(bucket, synced) => {

@@ -58,13 +58,13 @@ impl Cluster {
         let sessions = match self.current_attack() {
             Attack::TwoSets => vec![(first, own.clone()), (last, own)],
             Attack::TwoSessions => vec![(first.clone(), own.clone()), (first, own)],
-            Attack::IntentsWithSameId => vec![(first, own), (last, self.attacker().spare[1].clone())],
+            Attack::IntentsWithSameId => vec![(first, own), (last, self.attacker().spare_intents[1].clone())],
             _ => vec![(first, own)],
         };
         for (nth, (peers, envelope)) in sessions.into_iter().enumerate() {
             self.start_session(arrival, nth, peers, envelope, loaded.clone());
         }
-        self.attacker().free += arrival_units(&arrival.envelope) * 2;
+        self.attacker().next_free_unit += arrival_units(&arrival.envelope) * 2;
     }
 
     /// Starts one session by proposing it.
@@ -89,7 +89,8 @@ impl Cluster {
         let subject = admit::subject(verified.clone(), Some(key)).expect("an honest intent");
         let charges = self.world.charges(&subject).expect("the charge fits in an empty bucket");
         let attacker = self.attacker.as_ref().expect("the run has a malicious leader");
-        let forged = charges.first().map(|charge| forge(attack, charge, attacker.free, &attacker.recorded, now, nth));
+        let forged =
+            charges.first().map(|charge| forge(attack, charge, attacker.next_free_unit, &attacker.recorded, now, nth));
         let charged = forged.as_ref().map(|l| l.charges.clone()).unwrap_or_default();
         let permit = admit::admit_sign(verified, Some(key), &Freezes::default(), &bundle, now, |_| Ok(charged));
         let reservations = forged.as_ref().and_then(|l| l.reservations.clone());
@@ -183,7 +184,7 @@ impl Cluster {
             signers(&stay.collect::<Vec<_>>())
         };
         match attack {
-            Attack::IntentToMember if i == 0 => envelope = self.attacker().spare[0].clone(),
+            Attack::IntentToMember if i == 0 => envelope = self.attacker().spare_intents[0].clone(),
             Attack::IntentForged => envelope.signatures[0].signature[0] ^= 1,
             Attack::SignersWithoutLeader => proposal.signers = all_but(at),
             Attack::SignersWithoutMember => proposal.signers = all_but(to),
@@ -211,9 +212,9 @@ impl Cluster {
         let abandonment = Abandonment { tenant, request_id, attempt: Attempt(1) };
         let boot = self.live(at).boot.clone();
         let own = abandonment.sign(boot.key(), boot.cert());
-        let spare = request(&self.attacker().spare[0]);
-        let stored_abandonment = |this: &Self, of: &_| {
-            let rows = this.nodes[&peers[0]].journal.attempts(of);
+        let spare = request(&self.attacker().spare_intents[0]);
+        let stored_abandonment = |this: &Self, request_key: &_| {
+            let rows = this.nodes[&peers[0]].journal.attempts(request_key);
             let abandonment = rows.into_iter().find_map(|row| match row.state {
                 AttemptState::Abandoned(bytes) => Some(bytes),
                 AttemptState::Voted(_) | AttemptState::Released { .. } => None,
@@ -233,8 +234,8 @@ impl Cluster {
             }
             Attack::PromiseBroken => (Attempt(2), vec![own]),
             Attack::VotesOfAnotherAttempt => {
-                let of = (abandonment.tenant, abandonment.request_id);
-                (Attempt(2), vec![stored_abandonment(self, &of).expect("a statement")])
+                let request_key = (abandonment.tenant, abandonment.request_id);
+                (Attempt(2), vec![stored_abandonment(self, &request_key).expect("a statement")])
             }
             _ => (Attempt(1), Vec::new()),
         }

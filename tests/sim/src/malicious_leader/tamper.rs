@@ -119,7 +119,7 @@ impl Cluster {
         let twice = |name: &NodeName| vec![name.clone(); vote.signers.len()];
         let vote = match self.current_attack() {
             Attack::IntentToVoter => {
-                envelope = self.attacker().spare[0].clone();
+                envelope = self.attacker().spare_intents[0].clone();
                 vote
             }
             Attack::BundleInVote => VoteBody { bundle: Digest::of(b"an older one"), ..vote },

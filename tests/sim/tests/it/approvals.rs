@@ -16,7 +16,7 @@ const LIMIT: Limit = Limit { max: 80, window_ms: 60_000 };
 
 /// Two of three and two witnesses, four of whom vote where the limit applies.
 static WITNESSED: LazyLock<Genesis> =
-    LazyLock::new(|| Genesis::of(World::new(3, 2, Some(LIMIT)), Scheme::Ed25519, 2, 7));
+    LazyLock::new(|| Genesis::from_world(World::new(3, 2, Some(LIMIT)), Scheme::Ed25519, 2, 7));
 
 fn sign_verdict(genesis: &Genesis, request: &Envelope, approver: &str, verdict: Verdict) -> Envelope {
     genesis.world.sign_verdict(&genesis.created.record, request, (approver, verdict), approver)

@@ -11,7 +11,7 @@ const SECOND: &str = "nine else";
 
 /// Three signers and a witness, two of three sign, three of four vote.
 fn genesis(max: u128) -> Genesis {
-    Genesis::of(World::new(3, 1, Some(Limit { max, window_ms: 60_000 })), Scheme::Ed25519, 2, 7)
+    Genesis::from_world(World::new(3, 1, Some(Limit { max, window_ms: 60_000 })), Scheme::Ed25519, 2, 7)
 }
 
 /// Runs the schedule. Returns the cluster and the response to the second intent.

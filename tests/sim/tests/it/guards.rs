@@ -45,7 +45,8 @@ fn race(cluster: &mut Cluster, genesis: &Genesis, requests: u8) {
 
 #[test]
 fn without_the_reservation_check_a_unit_is_certified_twice_and_the_limit_is_exceeded() {
-    let genesis = Genesis::of(World::new(3, 0, Some(Limit { max: 18, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
+    let genesis =
+        Genesis::from_world(World::new(3, 0, Some(Limit { max: 18, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
     let faults = Faults { slow_write: 0.5, ..Faults::NONE };
     assert_guard_needed(Guard::ConflictCheck, &["I4:", "I5:"], &genesis, faults, |cluster| race(cluster, &genesis, 4));
 }

@@ -21,7 +21,7 @@ static PLAIN: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 0, 2));
 static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 2, 2));
 
 fn genesis(signers: u8, witnesses: u8, t: u32) -> Genesis {
-    Genesis::of(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
+    Genesis::from_world(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
 }
 
 /// The faulty nodes in a run.

@@ -24,7 +24,7 @@ static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| limited(3, 2, 2));
 static COLLUDING: LazyLock<Genesis> = LazyLock::new(|| limited(5, 1, 3));
 
 fn limited(signers: u8, witnesses: u8, t: u32) -> Genesis {
-    Genesis::of(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
+    Genesis::from_world(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
 }
 
 /// The expected reaction of the honest nodes.

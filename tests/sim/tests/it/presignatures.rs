@@ -29,7 +29,8 @@ fn submit(cluster: &mut Cluster, genesis: &Genesis, leader: &NodeName, id: u8) -
 
 #[test]
 fn two_signers_need_one_call_and_more_signers_or_a_limit_need_only_the_online_rounds() {
-    let limited = Genesis::of(World::new(3, 0, Some(Limit { max: 99, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
+    let limited =
+        Genesis::from_world(World::new(3, 0, Some(Limit { max: 99, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
     let cases = [(&*TWO_OF_THREE, 1, 0), (&*ECDSA, 1, 0), (&*TAPROOT, 1, 0), (&*THREE_OF_FIVE, 0, 3), (&limited, 0, 2)];
     for (genesis, replies, members) in cases {
         let (mut cluster, leader) = (with_full_pools(genesis, 3), &genesis.world.names[0]);

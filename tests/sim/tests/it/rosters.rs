@@ -16,7 +16,7 @@ const WINDOW_MS: u64 = 60_000;
 
 /// A 2-of-3 key under a velocity limit of `max` bytes.
 fn limited(witnesses: u8, max: u128) -> Genesis {
-    Genesis::of(World::new(3, witnesses, Some(Limit { max, window_ms: WINDOW_MS })), Scheme::Ed25519, 2, 7)
+    Genesis::from_world(World::new(3, witnesses, Some(Limit { max, window_ms: WINDOW_MS })), Scheme::Ed25519, 2, 7)
 }
 
 /// Only these nodes are up from now on.

@@ -133,7 +133,7 @@ fn taproot_by_two_of_three_survives_every_schedule() {
 
 #[test]
 fn several_signatures_under_one_request_survive_every_schedule() {
-    run_schedules(&Genesis::of(World::of_lists(3), Scheme::Taproot, 2, 1), 24, 2);
+    run_schedules(&Genesis::from_world(World::with_digest_lists(3), Scheme::Taproot, 2, 1), 24, 2);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tally_sim::{Genesis, World};
 const EVENTS: usize = 24;
 
 fn genesis(signers: u8, witnesses: u8, scheme: Scheme) -> Genesis {
-    Genesis::of(World::new(signers, witnesses, None).with_new_shares(), scheme, u32::from(signers) / 2 + 1, 5)
+    Genesis::from_world(World::new(signers, witnesses, None).with_new_shares(), scheme, u32::from(signers) / 2 + 1, 5)
 }
 
 #[test]

@@ -18,7 +18,13 @@ fn row(line: &str, page: &str) -> Option<[String; 4]> {
     let (name, rest) = rest.split_once("\", &[")?;
     let (labels, help) = rest.strip_suffix("\");")?.split_once("], \"")?;
     let start = format!("| `{name}` |");
-    let written = page.lines().find_map(|row| row.strip_prefix(&start)?.strip_suffix(" |")?.rsplit(" | ").next());
+    let existing_description =
+        page.lines().find_map(|row| row.strip_prefix(&start)?.strip_suffix(" |")?.rsplit(" | ").next());
     let kind = if kind == "seconds" { "histogram" } else { kind };
-    Some([format!("`{name}`"), kind.to_owned(), labels.replace('"', "`"), written.unwrap_or(help).replace("\\|", "|")])
+    Some([
+        format!("`{name}`"),
+        kind.to_owned(),
+        labels.replace('"', "`"),
+        existing_description.unwrap_or(help).replace("\\|", "|"),
+    ])
 }

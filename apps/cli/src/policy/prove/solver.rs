@@ -24,7 +24,8 @@ pub struct Prover {
 
 impl Prover {
     pub fn new(bundle: &Bundle) -> anyhow::Result<Self> {
-        let (schema, _) = Schema::from_cedarschema_str(bundle.schema()).context("the bundle's Cedar schema cannot be read")?;
+        let (schema, _) =
+            Schema::from_cedarschema_str(bundle.schema()).context("the bundle's Cedar schema cannot be read")?;
         let solver = LocalSolver::cvc5_with_args([QUERY_TIME_LIMIT]).map_err(|e| {
             let install = "install it (Debian, Ubuntu: apt-get install cvc5), or set CVC5 to its path";
             UsageError(format!("cannot run the solver cvc5: {e}; {install}"))

@@ -10,7 +10,7 @@ use tally_client::{BackupsInfo, Client};
 use tally_domain::{Digest, KeyName, UnixMillis};
 use tally_medium::BackupDir;
 use tally_recovery::hsm_backup::{self, Machine, Manifest};
-use tally_recovery::{Backup, Kind, Label};
+use tally_recovery::{Backup, BackupKind, Label};
 
 /// The maximum number of scans of a changing directory. A home node that is tokenizing cards replaces files every
 /// second. Later scans read only new files, so one of the first few sees a complete backup.
@@ -45,23 +45,23 @@ impl HsmBackups {
     }
 
     fn scan(&mut self, backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<()> {
-        let is_ours = |b: &Backup| {
+        let is_under_current_key = |b: &Backup| {
             hsm_backup::is_hsm_backup(b.label.kind)
                 && b.label.node == reported.node
                 && Some(b.recovery_key) == reported.recovery_key
         };
         for file in backup_dir.list()?.into_keys() {
             // Only a manifest keeps its name when it changes.
-            if !self.seen.insert(file.clone()) && !file.starts_with(Kind::Manifest.as_str()) {
+            if !self.seen.insert(file.clone()) && !file.starts_with(BackupKind::Manifest.as_str()) {
                 continue;
             }
-            let Some(backup) = backup_dir.read(&file).ok().filter(is_ours) else { continue };
+            let Some(backup) = backup_dir.read(&file).ok().filter(is_under_current_key) else { continue };
             if reported.old.iter().any(|old| old.file == file) {
                 self.former.push(backup.label.clone());
             }
             match backup.label.kind {
-                Kind::Manifest => self.manifests.extend(Manifest::verify(&backup)),
-                Kind::Cards => self.pages.extend([backup.digest()]),
+                BackupKind::Manifest => self.manifests.extend(Manifest::verify(&backup)),
+                BackupKind::Cards => self.pages.extend([backup.digest()]),
                 _ => self.keys.extend([(backup.digest(), backup)]),
             }
         }
@@ -71,9 +71,11 @@ impl HsmBackups {
     /// Records which keys in the current machine's manifest have a complete backup. Returns true if another scan cannot
     /// add anything.
     fn record_complete(&mut self) -> bool {
-        let present =
+        let current_manifests =
             self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.matches_label(old)));
-        let Some((_, manifest)) = present.max_by_key(|(_, manifest)| manifest.created_at) else { return true };
+        let Some((_, manifest)) = current_manifests.max_by_key(|(_, manifest)| manifest.created_at) else {
+            return true;
+        };
         for (name, file) in &manifest.keys {
             if self.keys.get(file).is_some_and(|key| hsm_backup::is_complete(key, &self.pages)) {
                 self.complete.insert(name.clone(), manifest.created_at);
@@ -85,7 +87,7 @@ impl HsmBackups {
     /// Returns whether every key that depends on `old` has a later complete backup here, or is retired or destroyed.
     pub async fn supersedes(&self, client: &Client, old: &Backup) -> bool {
         let names: Option<Vec<KeyName>> = match old.label.kind {
-            Kind::Manifest => Manifest::verify(old).ok().map(|(_, manifest)| manifest.keys.into_keys().collect()),
+            BackupKind::Manifest => Manifest::verify(old).ok().map(|(_, manifest)| manifest.keys.into_keys().collect()),
             _ => KeyName::parse(&old.label.name).ok().map(|name| vec![name]),
         };
         let Some(names) = names else { return false };

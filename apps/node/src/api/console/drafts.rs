@@ -4,7 +4,7 @@
 //! A replay evaluates past requests from the audit log under a draft, to show which decisions would change.
 
 use super::response::{ApiError, ApiResult, Bytes, run_blocking, to_base64};
-use super::rules::{FileTexts, texts};
+use super::rules::{FileTexts, file_texts};
 use super::sessions::ConsoleUser;
 use super::webauthn::PasskeyResponse;
 use crate::clock::now;
@@ -99,13 +99,13 @@ pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
     stored_drafts(node, active).iter().filter(is_draft).map(to_json).collect()
 }
 
-fn read(bytes: &[u8]) -> Result<SignedBundle, ApiError> {
+fn parse_draft(bytes: &[u8]) -> Result<SignedBundle, ApiError> {
     let signed = SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?;
     if bytes.len() > BUNDLE_MAX_BYTES { Err(Reason::Oversized.into()) } else { Ok(signed) }
 }
 
 /// Loads a draft, and checks that it follows the active bundle.
-fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, ApiError> {
+fn load_successor(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, ApiError> {
     if signed.header().previous != Some(active.digest()) {
         return Err(Refusal::new(Reason::BundleChain)
             .with("detail", "another bundle has become active; start a new draft")
@@ -122,7 +122,7 @@ pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiRe
     run_blocking(move || {
         let active = &user.bundle;
         let signed = match source {
-            Source::File(Bytes(bytes)) => read(&bytes)?,
+            Source::File(Bytes(bytes)) => parse_draft(&bytes)?,
             Source::Kept(digest) => stored_drafts(&node, active)
                 .into_iter()
                 .find(|one| one.digest().to_string() == digest)
@@ -140,7 +140,7 @@ pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiRe
                 let not_before = now().minus(BACKDATE_MS);
                 let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
                 match files.map_err(Into::into).and_then(|files| SignedBundle::pack(&files, Some(active), validity)) {
-                    Ok(signed) => read(&signed.to_bytes())?,
+                    Ok(signed) => parse_draft(&signed.to_bytes())?,
                     Err(problem) => return Ok(json!({ "files": before, "problem": problem.to_string() })),
                 }
             }
@@ -151,25 +151,29 @@ pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiRe
 }
 
 fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
-    let (draft, header, files) = (open(signed, active)?, signed.header(), signed.files().map_err(ApiError::range)?);
-    let all = changes(active, &draft);
-    let changes = all.iter().map(
+    let (draft, header, files) =
+        (load_successor(signed, active)?, signed.header(), signed.files().map_err(ApiError::invalid_parameter)?);
+    let all_changes = changes(active, &draft);
+    let changes = all_changes.iter().map(
         |c| json!({ "looser": c.direction == Direction::Permissive, "file": c.file, "item": c.item, "words": c.description }),
     );
-    // A test case sets its own time. So it runs on the unsigned policy files, which have no validity period, as in `tally policy test`.
+    // A test case sets its own time. So it runs on the unsigned policy files, which have no validity period, as in
+    // `tally policy test`.
     let before =
         SignedBundle::from_bytes(&bundle::bytes(&node.bundles, &active.digest())?).map_err(|_| Reason::Tampered)?;
-    let before = before.files().map_err(ApiError::range)?;
-    let (before, after) =
-        (Bundle::load(&before).map_err(ApiError::range)?, Bundle::load(&files).map_err(ApiError::range)?);
-    let cases = Case::load_all(&after, &files).map_err(ApiError::range)?;
+    let before = before.files().map_err(ApiError::invalid_parameter)?;
+    let (before, after) = (
+        Bundle::load(&before).map_err(ApiError::invalid_parameter)?,
+        Bundle::load(&files).map_err(ApiError::invalid_parameter)?,
+    );
+    let cases = Case::load_all(&after, &files).map_err(ApiError::invalid_parameter)?;
     let changed = cases
         .iter()
         .map(|case| (case.run(&before), case.run(&after)))
         .filter(|(was, is)| was.actual != is.actual || is.mismatch.is_some());
     let changed = changed
         .map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
-    let too_old = editions::check(
+    let edition_error = editions::check(
         &node.bundles,
         active,
         &draft,
@@ -179,13 +183,13 @@ fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
     let checked = json!({
         "file": to_base64(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
         "not_before": header.validity.map(|valid| valid.not_before.0), "not_after": header.validity.map(|valid| valid.not_after.0),
-        "delay": header.time_lock_ms, "wait": (!is_restrictive(&all)).then_some(active.header().time_lock_ms),
+        "delay": header.time_lock_ms, "wait": (!is_restrictive(&all_changes)).then_some(active.header().time_lock_ms),
         "changes": changes.collect::<Vec<_>>(), "cases": cases.len(), "changed_cases": changed.collect::<Vec<_>>(),
         "doubts": draft.warnings().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "too_old": too_old.map(|refusal| ApiError::from(refusal).to_http().1),
+        "too_old": edition_error.map(|refusal| ApiError::from(refusal).to_http().1),
         "signed_by": signed.signers(active.admins()).map_err(|error| propose::refusal(&error))?,
     });
-    Ok(json!({ "files": texts(signed)?, "checked": checked }))
+    Ok(json!({ "files": file_texts(signed)?, "checked": checked }))
 }
 
 /// Replays the last 30 days of requests under a draft. Lists the changed decisions that the user may see.
@@ -212,10 +216,10 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
 pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch }: SignParams) -> ApiResult {
     node.check_not_fenced()?;
     let (_signing_guard, task_node) = (SIGNING.lock().await, node.clone());
-    let (signed, mut response, is_enough) = run_blocking(move || {
-        let (active, mut signed) = (&user.bundle, read(&file.0)?);
-        let others = stored_drafts(&task_node, active);
-        for signature in others
+    let (signed, mut response, has_enough_signatures) = run_blocking(move || {
+        let (active, mut signed) = (&user.bundle, parse_draft(&file.0)?);
+        let saved_drafts = stored_drafts(&task_node, active);
+        for signature in saved_drafts
             .iter()
             .filter(|other| other.digest() == signed.digest())
             .flat_map(SignedBundle::signatures)
@@ -232,7 +236,7 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
         }
         add_signature(&mut signed, &user, &touch)?;
         let response = describe(&task_node, active, &signed)?;
-        if others.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
+        if saved_drafts.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
             return Err(Reason::Overloaded.into());
         }
         store_draft(&task_node, &signed)
@@ -241,7 +245,7 @@ pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch 
         Ok((signed, response, active.admins().needed().is_some_and(|needed| signers >= needed)))
     })
     .await?;
-    if is_enough && let Value::Object(members) = &mut response {
+    if has_enough_signatures && let Value::Object(members) = &mut response {
         let proposed = propose::propose(&node.bundles, &signed.to_bytes()).await?;
         members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
         if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
@@ -262,7 +266,7 @@ fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &Pas
     for assertion in before.assertions.into_iter().chain(credential.assertions(enrolled)) {
         by_console.insert(enrolled.passkey.check(digest.as_bytes(), &assertion).map_err(ApiError::Passkey)?, assertion);
     }
-    let assertions = by_console.into_values().take(enrolled.passkey.party.consoles_needed).collect();
+    let assertions = by_console.into_values().take(enrolled.passkey.relying_party.consoles_needed).collect();
     signed.attach(Signature { key_id, signature: PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec() });
     Ok(())
 }

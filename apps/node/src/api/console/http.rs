@@ -60,7 +60,8 @@ impl Site {
         self.origin.starts_with("https:")
     }
 
-    /// The `name=` part of the session cookie. It includes the node's name, because browsers share cookies between the ports of a host. Only HTTPS gets the `__Host-` prefix, because not all browsers accept `Secure` from localhost.
+    /// The `name=` part of the session cookie. It includes the node's name, because browsers share cookies between the
+    /// ports of a host. Only HTTPS gets the `__Host-` prefix, because not all browsers accept `Secure` from localhost.
     fn cookie_prefix(&self, node: &Node) -> String {
         format!("{}tally-{}=", if self.is_secure() { "__Host-" } else { "" }, node.name())
     }
@@ -90,7 +91,7 @@ pub fn router(console: Arc<Console>) -> Router {
 async fn check_host(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
     let site = match site(&console.node, header_value(request.headers(), "host")) {
         Ok(site) => site,
-        Err(advice) => return plain(StatusCode::MISDIRECTED_REQUEST, advice),
+        Err(advice) => return text_response(StatusCode::MISDIRECTED_REQUEST, advice),
     };
     request.extensions_mut().insert(site);
     next.run(request).await
@@ -112,7 +113,7 @@ impl FromRequest<Arc<Console>> for ApiCall {
         let site = head.extensions.remove::<Site>();
         let Some(site) = site.filter(|site| is_same_origin_post(site, &head.method, &head.headers)) else {
             let advice = "this endpoint serves only this node's console; programs must use gRPC";
-            return Err(plain(StatusCode::FORBIDDEN, advice.into()));
+            return Err(text_response(StatusCode::FORBIDDEN, advice.into()));
         };
         let user = session_user(console, &site, &head.headers);
         let body = read_body(body, user.is_some()).await.map_err(|error| json(Err(error)))?;
@@ -148,7 +149,7 @@ async fn read_body(body: Body, is_logged_in: bool) -> Result<Bytes, ApiError> {
 async fn static_file(method: Method, uri: Uri) -> Response {
     match file(uri.path()).filter(|_| matches!(method, Method::GET | Method::HEAD)) {
         Some((kind, content)) => reply(StatusCode::OK, kind, content),
-        None => plain(StatusCode::NOT_FOUND, "there is no such page".into()),
+        None => text_response(StatusCode::NOT_FOUND, "there is no such page".into()),
     }
 }
 
@@ -195,7 +196,7 @@ fn site(node: &Node, host: &str) -> Result<Site, String> {
     if let Some(party) = bundle.console().map(|console| &console.party)
         && let Some(origin) = party.consoles.get(node.name())
     {
-        let host_matches = origin.split_once("://").is_some_and(|(_, own)| own == host);
+        let host_matches = origin.split_once("://").is_some_and(|(_, configured_host)| configured_host == host);
         let site = host_matches.then(|| Site { origin: origin.clone(), rp_id: party.id.clone() });
         return site.ok_or_else(|| format!("the console of {} is at {origin}", node.name()));
     }
@@ -221,7 +222,7 @@ fn json(result: ApiResult) -> Response {
     reply(status, "application/json", body.to_string())
 }
 
-fn plain(status: StatusCode, text: String) -> Response {
+fn text_response(status: StatusCode, text: String) -> Response {
     reply(status, "text/plain; charset=utf-8", text)
 }
 

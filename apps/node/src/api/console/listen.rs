@@ -75,7 +75,12 @@ fn tls(config: &config::Console) -> anyhow::Result<Option<TlsAcceptor>> {
         .with_context(|| format!("[console]: cannot read the private key {}", key.display()))?;
     let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let server = server.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, secret);
-    Ok(Some(Arc::new(server.context("[console]: `key` is not the key of `cert`; use the private key that belongs to that TLS certificate")?).into()))
+    Ok(Some(
+        Arc::new(server.context(
+            "[console]: `key` is not the key of `cert`; use the private key that belongs to that TLS certificate",
+        )?)
+        .into(),
+    ))
 }
 
 async fn connection(router: Router, stream: TcpStream, tls: Option<TlsAcceptor>) {

@@ -27,7 +27,7 @@ const DRILL_MS: u64 = 365 * DAY_MS;
 pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     user.check_access(Screen::Nodes)?;
     let (status, backups) = (grpc::full_status(node).await?, backup::status::report(&node.backup, |_| true));
-    let operates = |tenant: &Tenant| {
+    let operates_client_of = |tenant: &Tenant| {
         user.access
             .clients
             .iter()
@@ -37,7 +37,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     // Returns a key's tenant, if the user may see the key's name.
     let visible_tenant = |name: &str| {
         let key = KeyName::parse(name).ok()?;
-        owner(node, &key).filter(|tenant| operates(tenant) || user.access.views(tenant, &key))
+        owner(node, &key).filter(|tenant| operates_client_of(tenant) || user.access.views(tenant, &key))
     };
     let keys = status
         .key_uses
@@ -48,9 +48,11 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     let freezes = freezes.map(
         |freeze| json!({ "key": freeze.key, "at": freeze.time_ms, "by": freeze.name.as_ref().map(|name| &name.node) }),
     );
-    let own = json!({ "name": status.node, "role": status.role, "state": own_state(&status) });
-    let peers =
-        status.peers.iter().map(|peer| json!({ "name": peer.node, "role": peer.role, "state": state(peer, &status) }));
+    let this_node = json!({ "name": status.node, "role": status.role, "state": own_state(&status) });
+    let peers = status
+        .peers
+        .iter()
+        .map(|peer| json!({ "name": peer.node, "role": peer.role, "state": peer_state(peer, &status) }));
     let is_visible = |end: &&v1::CertificateEnd| {
         end.whose != "client" || user.access.clients.iter().any(|id| id.as_str() == end.name)
     };
@@ -72,7 +74,7 @@ pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
         ("expired", expiries.iter().any(|(at, kind, _)| *at < status.time_ms && *kind != "drill")),
     ];
     Ok(json!({
-        "nodes": std::iter::once(own).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
+        "nodes": std::iter::once(this_node).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
         "freezes": freezes.collect::<Vec<_>>(),
         "troubles": problems.iter().filter(|(_, holds)| *holds).map(|(kind, _)| kind).collect::<Vec<_>>(),
         "ends": expiries.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect::<Vec<_>>(),
@@ -90,12 +92,12 @@ fn own_state(status: &v1::GetStatusResponse) -> &'static str {
     }
 }
 
-fn state(peer: &v1::Peer, own: &v1::GetStatusResponse) -> &'static str {
+fn peer_state(peer: &v1::Peer, local_status: &v1::GetStatusResponse) -> &'static str {
     match peer {
         _ if !peer.reachable => "away",
         _ if peer.fenced => "fenced",
         _ if peer.learning => "learning",
-        _ if peer.bundle_digest != own.bundle_digest => "behind",
+        _ if peer.bundle_digest != local_status.bundle_digest => "behind",
         _ => "well",
     }
 }

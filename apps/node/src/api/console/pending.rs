@@ -25,7 +25,8 @@ use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant}
 use tally_ports::store::PendingApprovalRow;
 use tally_proto::v1;
 
-/// Maximum size of an approval text that the list shows in full. Only requests shown in full can be approved in bulk. The size fits about twenty payments.
+/// Maximum size of an approval text that the list shows in full. Only requests shown in full can be approved in bulk.
+/// The size fits about twenty payments.
 const LISTED_MAX_BYTES: usize = 4 * 1024;
 
 /// Maximum payments shown with a request's history. The CSV export has all of them.
@@ -57,10 +58,10 @@ pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
     let (names, bundle): (Vec<_>, _) =
         (all.iter().map(|(row, _)| (row.tenant.clone(), row.request)).collect(), user.bundle.clone());
     let advice = activity::query(&node.activity, move |index, _| {
-        let of = |(tenant, id): &(Tenant, _)| {
+        let warnings_for = |(tenant, id): &(Tenant, _)| {
             index.find(&Scope::All, tenant, *id, 0)?.map(|entry| index.warnings(&entry, &bundle)).transpose()
         };
-        names.iter().map(of).collect::<Result<Vec<_>, _>>()
+        names.iter().map(warnings_for).collect::<Result<Vec<_>, _>>()
     });
     // An approver can decide without advice, and is told that there is none.
     let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();

@@ -57,7 +57,7 @@ impl ApiError {
     }
 
     /// An error for a value that the user must correct.
-    pub fn range(detail: impl ToString) -> Self {
+    pub fn invalid_parameter(detail: impl ToString) -> Self {
         Self::Refused(Refusal::new(Reason::ParameterRange).with("detail", detail.to_string()))
     }
 }

@@ -17,12 +17,12 @@ const PAYEES_SHOWN: usize = 500;
 pub type FileTexts = BTreeMap<String, String>;
 
 /// The files of a bundle as text. Fails if one is not UTF-8.
-pub fn texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
+pub fn file_texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
     let text = |(path, content): (String, Vec<u8>)| match String::from_utf8(content) {
         Ok(text) => Ok((path, text)),
-        Err(_) => Err(ApiError::range(format!("{path} is not UTF-8, so the console cannot show it"))),
+        Err(_) => Err(ApiError::invalid_parameter(format!("{path} is not UTF-8, so the console cannot show it"))),
     };
-    signed.files().map_err(ApiError::range)?.into_iter().map(text).collect()
+    signed.files().map_err(ApiError::invalid_parameter)?.into_iter().map(text).collect()
 }
 
 pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
@@ -34,7 +34,7 @@ pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
     let signed = bytes.map(|bytes| SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)).transpose()?;
     Ok(json!({
         "version": bundle.version(), "digest": bundle.digest().to_string(), "until": validity.map(|valid| valid.not_after.0),
-        "files": signed.map(|signed| texts(&signed)).transpose()?, "words": readable_summary(bundle),
+        "files": signed.map(|signed| file_texts(&signed)).transpose()?, "words": readable_summary(bundle),
         "proposals": proposals(node)?, "drafts": drafts::list(node, bundle),
     }))
 }
@@ -74,9 +74,9 @@ fn readable_summary(bundle: &Bundle) -> Value {
         json!({ "name": name, "count": count, "payees": payees })
     });
     let approvers = bundle.approver_summaries().into_iter().map(|approver| {
-        let own =
+        let user_passkeys =
             bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == approver.name);
-        let passkeys: Vec<_> = own
+        let passkeys: Vec<_> = user_passkeys
             .map(
                 |one| json!({ "id": to_base64(&one.passkey.id), "label": one.label, "words": one.fingerprint_words() }),
             )

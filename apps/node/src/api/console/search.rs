@@ -14,7 +14,7 @@ use tally_activity::{Entry, Filter, Language, Period, Scope};
 use tally_domain::UnixMillis;
 
 /// The number of requests per page, and of payments shown per request.
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 const PAYMENTS_LISTED: u32 = 1;
 
 /// A request for one page of a search or of its CSV export.
@@ -40,11 +40,11 @@ pub async fn search(
     SearchParams { filter, after, .. }: SearchParams,
 ) -> ApiResult {
     let search = activity::query(&node.activity, move |index, _| {
-        index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE, PAYMENTS_LISTED)
+        index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE_SIZE, PAYMENTS_LISTED)
     });
     let Indexed { found, behind } = search.await?;
     let next =
-        found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::page_token).unwrap_or_default();
+        found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE_SIZE)).map(Entry::page_token).unwrap_or_default();
     Ok(json!({ "entries": found, "next": next, "behind": behind }))
 }
 

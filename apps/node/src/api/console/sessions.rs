@@ -145,10 +145,10 @@ impl Sessions {
             return Err(Reason::Expired.into());
         }
         state.open.retain(|_, session| session.is_live(at));
-        let mut own: Vec<_> =
+        let mut user_sessions: Vec<_> =
             state.open.iter().filter(|(_, s)| s.user_name == user_name).map(|(id, s)| (s.started_at, *id)).collect();
-        own.sort_unstable();
-        own.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
+        user_sessions.sort_unstable();
+        user_sessions.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
         let token = Zeroizing::new(to_base64(random().as_slice()));
         tracing::info!(person = %user_name, "a user logged in to the console");
         let session =
@@ -161,8 +161,8 @@ impl Sessions {
     pub fn user(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<ConsoleUser> {
         let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
         let session = state.open.get_mut(&id).filter(|session| session.is_live(at))?;
-        let mut own = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
-        own.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
+        let mut user_passkeys = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
+        user_passkeys.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
         session.last_active = if is_active { at } else { session.last_active };
         let (user_name, passkey) = (session.user_name.clone(), session.passkey);
         Some(ConsoleUser { access: bundle.user_access(&user_name), user_name, bundle, session: id, passkey })
@@ -174,19 +174,20 @@ impl Sessions {
     }
 }
 
-/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial keys, which are passkeys that a development node simulates.
+/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
+/// keys, which are passkeys that a development node simulates.
 pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Value {
     let (node, bundle) = (&console.node, console.node.bundle());
     let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);
-    let on_trial = || passkeys().filter(|enrolled| trial_key(node, enrolled).is_some());
+    let simulated_passkeys = || passkeys().filter(|enrolled| trial_key(node, enrolled).is_some());
     let me = user.map(|ConsoleUser { user_name, access, passkey, .. }| {
-        let own = passkeys().filter(|enrolled| enrolled.user == *user_name);
+        let user_passkeys = passkeys().filter(|enrolled| enrolled.user == *user_name);
         let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
         let party = bundle.console().map(|console| &console.party);
         json!({
             "person": user_name,
-            "passkeys": own.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
-            "trial": on_trial().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
+            "passkeys": user_passkeys.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
+            "trial": simulated_passkeys().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
             "clients": clients.map(|client| json!({ "id": client.id, "tenant": client.tenant })).collect::<Vec<_>>(),
             "admin": access.admin, "rules": access.can_open(Screen::Rules), "nodes": access.can_open(Screen::Nodes),
             "pages": party.map(|party| &party.consoles), "pages_needed": party.map(|party| party.consoles_needed),
@@ -194,7 +195,7 @@ pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Valu
     });
     json!({
         "cluster": node.boot.cluster, "node": node.name(), "rp_id": site.rp_id, "time": now().0,
-        "challenge": console.sessions.challenge(now()), "trial": on_trial().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
+        "challenge": console.sessions.challenge(now()), "trial": simulated_passkeys().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
         "me": me,
     })
 }

@@ -50,12 +50,12 @@ impl PasskeyResponse {
 
     /// Returns the assertions without verifying them.
     pub fn assertions(&self, enrolled: &EnrolledPasskey) -> Vec<Assertion> {
-        let one = |[authenticator, client, signature]: &[Bytes; 3]| Assertion {
+        let to_assertion = |[authenticator, client, signature]: &[Bytes; 3]| Assertion {
             authenticator_data: authenticator.0.clone(),
             client_data: client.0.clone(),
             signature: enrolled.passkey.key.canonical(signature.0.clone()),
         };
-        self.assertions.iter().map(one).collect()
+        self.assertions.iter().map(to_assertion).collect()
     }
 }
 
@@ -69,9 +69,11 @@ impl SignedPayloads {
         let enrolled = self.touch.own_passkey(user)?;
         let unsigned = |Bytes(payload)| Envelope { payload, payload_type: payload_type.into(), signatures: Vec::new() };
         let mut all: Vec<_> = self.payloads.into_iter().map(unsigned).collect();
-        let mut list: Vec<_> = all.iter().filter(|_| all.len() > 1).map(|one| content_digest(one).0.to_vec()).collect();
-        list.sort();
-        let signature = PasskeySignature { assertions: self.touch.assertions(enrolled), batch: list }.encode_to_vec();
+        let mut batch_digests: Vec<_> =
+            all.iter().filter(|_| all.len() > 1).map(|one| content_digest(one).0.to_vec()).collect();
+        batch_digests.sort();
+        let signature =
+            PasskeySignature { assertions: self.touch.assertions(enrolled), batch: batch_digests }.encode_to_vec();
         for envelope in &mut all {
             enrolled.passkey.verify(envelope, &signature).map_err(ApiError::Passkey)?;
             envelope.signatures.push(Signature { key_id: enrolled.passkey.to_string(), signature: signature.clone() });
@@ -99,11 +101,14 @@ pub struct NewPasskey {
 /// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
 /// a bundle can enrol a passkey.
 pub fn enrol(site: &Site, new: NewPasskey) -> ApiResult {
-    let person = ApproverName::parse(new.person.trim()).map_err(ApiError::range)?;
-    let key = CredentialKey::from_spki(&new.key.0)
-        .ok_or_else(|| ApiError::range("the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them"))?;
+    let person = ApproverName::parse(new.person.trim()).map_err(ApiError::invalid_parameter)?;
+    let key = CredentialKey::from_spki(&new.key.0).ok_or_else(|| {
+        ApiError::invalid_parameter(
+            "the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them",
+        )
+    })?;
     let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles: Default::default(), consoles_needed: 1 });
-    let passkey = Passkey { id: new.id.0, key, synced: new.synced, party };
+    let passkey = Passkey { id: new.id.0, key, synced: new.synced, relying_party: party };
     let enrolled = EnrolledPasskey { user: person, admin: new.admin, label: new.label.trim().into(), passkey };
     Ok(json!({ "entry": enrolled.entry(), "words": enrolled.fingerprint_words() }))
 }
@@ -127,9 +132,10 @@ pub fn trial_key(node: &Node, enrolled: &EnrolledPasskey) -> Option<SigningKey> 
 /// Signs a challenge as an authenticator would.
 pub fn trial(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
     let bundle = node.bundle();
-    let mut own =
+    let mut user_passkeys =
         bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == params.person);
-    let (enrolled, key) = own.find_map(|one| Some((one, trial_key(node, one)?))).ok_or(ApiError::UnknownPasskey)?;
+    let (enrolled, key) =
+        user_passkeys.find_map(|one| Some((one, trial_key(node, one)?))).ok_or(ApiError::UnknownPasskey)?;
     let simulated = Assertion::simulated(&key, &site.rp_id, &site.origin, &params.challenge.0);
     let assertion =
         [simulated.authenticator_data, simulated.client_data, simulated.signature].map(|part| to_base64(&part));

@@ -44,7 +44,7 @@ impl ActivityApi {
         let v1::SearchRequestsRequest { tenant, filter, page_size, page_token } = params;
         let page = v1::ListRequestsRequest { tenant, page_size, page_token };
         let found = match filter_in(filter) {
-            none if none == Filter::default() => list_page(&self.0, &client, &page).await,
+            empty if empty == Filter::default() => list_page(&self.0, &client, &page).await,
             filter => found(&self.0, &client, filter, page).await,
         };
         found.map(Response::new).map_err(|r| status(&r))

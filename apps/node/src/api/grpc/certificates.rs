@@ -17,24 +17,25 @@ pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd>
         name,
         not_after_ms: at.0,
     };
-    let (own, near) = (node.tls.expiry(), now().plus(EXPIRY_WARNING_MS));
-    let visible =
-        clients(node).into_iter().filter(|(client, at)| *at <= near && visibility.owned_by(Some(&client.tenant)));
+    let (own, warning_horizon) = (node.tls.expiry(), now().plus(EXPIRY_WARNING_MS));
+    let visible = client_expiries(node)
+        .into_iter()
+        .filter(|(client, at)| *at <= warning_horizon && visibility.sees_tenant(Some(&client.tenant)));
     let mut all = vec![expiry("node", String::new(), own.own), expiry("authority", String::new(), own.authority)];
-    all.extend(peers(node).into_iter().map(|(name, at)| expiry("peer", name, at)));
+    all.extend(peer_expiries(node).into_iter().map(|(name, at)| expiry("peer", name, at)));
     all.extend(visible.map(|(client, at)| expiry("client", client.id.to_string(), at)));
     all.sort_by(|a, b| (a.not_after_ms, &a.name).cmp(&(b.not_after_ms, &b.name)));
     all
 }
 
-fn peers(node: &Node) -> Vec<(String, UnixMillis)> {
+fn peer_expiries(node: &Node) -> Vec<(String, UnixMillis)> {
     let bundle = node.bundle();
     node.connections
         .certificates
         .earliest_expiries(|caller| Some(caller.node_ignoring_expiry(bundle.roster())?.name.to_string()))
 }
 
-fn clients(node: &Node) -> Vec<(RosterClient, UnixMillis)> {
+fn client_expiries(node: &Node) -> Vec<(RosterClient, UnixMillis)> {
     let bundle = node.bundle();
     node.connections.certificates.earliest_expiries(|caller| caller.client_ignoring_expiry(bundle.roster()).cloned())
 }
@@ -45,7 +46,7 @@ pub fn earliest_expiries(node: &Node) -> [(&'static str, Option<UnixMillis>); 4]
     [
         ("node", Some(own.own)),
         ("authority", Some(own.authority)),
-        ("peer", peers(node).into_iter().map(|(_, at)| at).min()),
-        ("client", clients(node).into_iter().map(|(_, at)| at).min()),
+        ("peer", peer_expiries(node).into_iter().map(|(_, at)| at).min()),
+        ("client", client_expiries(node).into_iter().map(|(_, at)| at).min()),
     ]
 }

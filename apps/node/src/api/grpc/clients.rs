@@ -185,23 +185,23 @@ impl ClientApi {
 
     async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Result<Response<v1::GetKeyResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        if let Some(held) = find_hsm_key(&self.0, &visibility, &request.get_ref().name) {
-            if held.is_domain() {
+        if let Some(key_entry) = find_hsm_key(&self.0, &visibility, &request.get_ref().name) {
+            if key_entry.is_domain() {
                 return Err(refused(Reason::KeyPurpose));
             }
             return Ok(Response::new(v1::GetKeyResponse {
-                key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&held))),
+                key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&key_entry))),
             }));
         }
-        let held = find_threshold_key(&self.0, &visibility, &request.get_ref().name)?;
-        let row = self.0.store.key(&held.record.name).map_err(|e| status(&e.into()))?;
+        let key_entry = find_threshold_key(&self.0, &visibility, &request.get_ref().name)?;
+        let row = self.0.store.key(&key_entry.record.name).map_err(|e| status(&e.into()))?;
         let certificate = row
             .and_then(|r| r.certificate)
             .map(|bytes| KeyCertificate::decode(bytes.as_slice()))
             .transpose()
             .map_err(|_| refused(Reason::Tampered))?;
         Ok(Response::new(v1::GetKeyResponse {
-            key: Some(with_current_state(&self.0, key::encode::key_out(&held, certificate.as_ref()))),
+            key: Some(with_current_state(&self.0, key::encode::key_out(&key_entry, certificate.as_ref()))),
         }))
     }
 
@@ -209,11 +209,15 @@ impl ClientApi {
         let visibility = visibility(&self.0, &request)?;
         self.0.state_sync.check_finished().map_err(|r| status(&r))?;
         let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
-        hsm_keys.retain(|held| !held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
-        let threshold = threshold.iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-        let threshold = threshold.map(|held| key::encode::key_out(held, None));
+        hsm_keys.retain(|key_entry| !key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let threshold = threshold.map(|key_entry| key::encode::key_out(key_entry, None));
         let mut keys: Vec<v1::Key> = threshold
-            .chain(hsm_keys.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_out(held) }))
+            .chain(
+                hsm_keys
+                    .iter()
+                    .map(|key_entry| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_out(key_entry) }),
+            )
             .map(|key| with_current_state(&self.0, key))
             .collect();
         keys.sort_by(|a, b| a.name.cmp(&b.name));
@@ -240,10 +244,10 @@ impl ClientApi {
             }));
         }
         let record = find_threshold_key(&self.0, &visibility, &params.name)?.record;
-        let range = |detail: String| status(&Refusal::new(Reason::ParameterRange).with("detail", detail));
-        let path = DerivationPath::new(params.path).map_err(|e| range(e.to_string()))?;
+        let range_error = |detail: String| status(&Refusal::new(Reason::ParameterRange).with("detail", detail));
+        let path = DerivationPath::new(params.path).map_err(|e| range_error(e.to_string()))?;
         let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
-            .map_err(|e| range(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
+            .map_err(|e| range_error(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
         let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
         let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
         let wallet = Wallet { scheme: record.scheme, public_key, chain_code, account: path };
@@ -328,7 +332,7 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         heard_bans: bans::peer_bans(node, visibility),
         interrupted_checks: bans::interrupted_checks(node, visibility),
         bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
-        key_signers: key_signers(&node.shares, |tenant| visibility.owned_by(Some(tenant))),
+        key_signers: key_signers(&node.shares, |tenant| visibility.sees_tenant(Some(tenant))),
         certificates: certificates::expiries(node, visibility),
         sinks: if visibility.sees_all() { super::events::sinks(node) } else { Vec::new() },
         replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
@@ -345,7 +349,7 @@ fn quorum(node: &Node) -> v1::Quorum {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     v1::Quorum {
         voters: count(roster.nodes.len()),
-        votes: count(Quorum::of(roster).votes()),
+        votes: count(Quorum::for_roster(roster).votes()),
         faulty: roster.tolerance.faulty.into(),
         restored: roster.tolerance.restored.into(),
         limits: bundle.has_limits(),
@@ -370,7 +374,11 @@ fn add_network(node: &Node, key: &mut v1::Key) {
 }
 
 /// Finds a threshold key for a caller; another tenant's key counts as unknown.
-fn find_threshold_key(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::state::keys::KeyEntry, Status> {
+fn find_threshold_key(
+    node: &Node,
+    visibility: &Visibility,
+    name: &str,
+) -> Result<crate::state::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
     let unknown = || {
         status(
@@ -382,7 +390,7 @@ fn find_threshold_key(node: &Node, visibility: &Visibility, name: &str) -> Resul
                 .unwrap_or_else(|| Reason::KeyNotFound.into()),
         )
     };
-    node.keys.get(&name).filter(|held| visibility.owned_by(Some(&held.record.tenant))).ok_or_else(unknown)
+    node.keys.get(&name).filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant))).ok_or_else(unknown)
 }
 
 /// Returns the caller, for a stream that rechecks it against every later roster. It must be a client in the current
@@ -393,8 +401,8 @@ fn caller_of<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
 }
 
 fn find_hsm_key(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmKeyEntry> {
-    let held = node.hsm_keys.get(&KeyName::parse(name).ok()?)?;
-    visibility.owned_by(Some(&held.record.tenant)).then_some(held)
+    let key_entry = node.hsm_keys.get(&KeyName::parse(name).ok()?)?;
+    visibility.sees_tenant(Some(&key_entry.record.tenant)).then_some(key_entry)
 }
 
 fn peers(node: &Node) -> Vec<v1::Peer> {

@@ -103,11 +103,12 @@ fn bucket_out(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, no
 /// ranges are merged and report the earliest of their times, because a busy bucket would otherwise have thousands.
 fn reserved_ranges(state: &BucketLedger, window_ms: u64, now: UnixMillis) -> Vec<(Interval, UnixMillis)> {
     let free_at = |last: UnixMillis| last.plus(horizon_ms(window_ms));
-    let live = state.voted().filter(|v| free_at(v.last) > now);
+    let live = state.voted().filter(|v| free_at(v.last_issued_at) > now);
     // A range that the same claimant has reserved again stays unavailable until its last reservation expires.
     let last = |v: &VotedReservation, range: Interval| {
-        let again = state.own(&v.claimant).filter(|own| own.intervals.iter().any(|i| i.overlaps(range)));
-        again.map(|own| own.last).max().unwrap_or(v.last)
+        let overlapping =
+            state.reservations_of(&v.claimant).filter(|own| own.intervals.iter().any(|i| i.overlaps(range)));
+        overlapping.map(|own| own.last_issued_at).max().unwrap_or(v.last_issued_at)
     };
     let mut ranges: Vec<_> = live.flat_map(|v| v.intervals.iter().map(move |i| (*i, free_at(last(v, *i))))).collect();
     ranges.sort_unstable();
@@ -115,9 +116,9 @@ fn reserved_ranges(state: &BucketLedger, window_ms: u64, now: UnixMillis) -> Vec
     for (range, free) in ranges {
         if let Some((last, at)) = merged.last_mut()
             && range.from() <= last.to()
-            && let Some(longer) = Interval::new(last.from(), last.to().max(range.to()))
+            && let Some(joined) = Interval::new(last.from(), last.to().max(range.to()))
         {
-            (*last, *at) = (longer, free.min(*at));
+            (*last, *at) = (joined, free.min(*at));
         } else {
             merged.push((range, free));
         }

@@ -14,22 +14,22 @@ const KEYS_MAX: usize = 256;
 
 /// The keys that a caller is shown, and when each last signed, the latest first.
 pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
-    let threshold = node.keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-    let threshold = threshold.map(|held| (held.record.name.clone(), held.state));
-    let hsm_keys = node.hsm_keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-    let hsm_keys = hsm_keys.map(|held| (held.record.name.clone(), held.state()));
-    let stocks = node.sign.presignatures().levels();
-    let to_key_use = |(name, state)| key_use(node, &name, state, stocks.get(&name).copied().unwrap_or_default());
+    let threshold = node.keys.all().into_iter().filter(|entry| visibility.sees_tenant(Some(&entry.record.tenant)));
+    let threshold = threshold.map(|entry| (entry.record.name.clone(), entry.state));
+    let hsm_keys = node.hsm_keys.all().into_iter().filter(|entry| visibility.sees_tenant(Some(&entry.record.tenant)));
+    let hsm_keys = hsm_keys.map(|entry| (entry.record.name.clone(), entry.state()));
+    let pool_levels = node.sign.presignatures().levels();
+    let to_key_use = |(name, state)| key_use(node, &name, state, pool_levels.get(&name).copied().unwrap_or_default());
     let mut uses: Vec<_> = threshold.chain(hsm_keys).map(to_key_use).collect();
     uses.sort_by(|a, b| b.last_signature_ms.cmp(&a.last_signature_ms).then_with(|| a.name.cmp(&b.name)));
     uses.truncate(KEYS_MAX);
     uses
 }
 
-fn key_use(node: &Node, name: &KeyName, state: KeyState, stock: PoolLevel) -> v1::KeyUse {
+fn key_use(node: &Node, name: &KeyName, state: KeyState, pool_level: PoolLevel) -> v1::KeyUse {
     let last_signature_ms = node.last_signed().last(name).map(|UnixMillis(ms)| ms);
     let state = node.retirements.state(name).map_or(state.as_str(), |end| end.as_str()).into();
-    let (presignatures, presignatures_wanted) = (count(stock.ready), count(stock.target));
+    let (presignatures, presignatures_wanted) = (count(pool_level.ready), count(pool_level.target));
     v1::KeyUse { name: name.to_string(), state, last_signature_ms, presignatures, presignatures_wanted }
 }
 
@@ -46,11 +46,11 @@ pub fn load(node: &Node) -> v1::Load {
 /// How long the stages of sessions have taken.
 pub fn stages(node: &Node) -> Vec<v1::StageTime> {
     let all = node.metrics.stages().into_iter();
-    let one = |((session, stage), total): ((String, String), StageTotal)| {
+    let to_stage_time = |((session, stage), total): ((String, String), StageTotal)| {
         let total_us = u64::try_from(total.time.as_micros()).unwrap_or(u64::MAX);
         v1::StageTime { session, stage, count: total.count, total_us }
     };
-    all.map(one).collect()
+    all.map(to_stage_time).collect()
 }
 
 /// The result of the last reload. A failure reason names files on the node's machine, so it is hidden from some
@@ -64,8 +64,8 @@ pub fn reload(last: ReloadOutcome, visibility: &Visibility) -> v1::Reload {
 const REDACTED_FAULT: &str =
     "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
 
-/// The status of the node's HSM. Every client may see its health and latency. Only auditors, and the clients of a single-tenant cluster, see its
-/// identity, its location on the machine and its PIN state.
+/// The status of the node's HSM. Every client may see its health and latency. Only auditors, and the clients of a
+/// single-tenant cluster, see its identity, its location on the machine and its PIN state.
 pub fn hsm_status(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
     if visibility.sees_all() {
         return status;

@@ -244,7 +244,7 @@ impl PeerApi {
     ) -> Result<Response<v1::ProposeEpochResponse>, Status> {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("epoch_vote", leader = %from, request = tracing::field::Empty);
-        let work = reshare::member::on_record(self.0.reshare.clone(), from, request.into_inner());
+        let work = reshare::member::on_vote_request(self.0.reshare.clone(), from, request.into_inner());
         await_response(tokio::spawn(work.instrument(span))).await
     }
 

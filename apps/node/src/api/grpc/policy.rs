@@ -35,7 +35,7 @@ use tracing::Instrument as _;
 const MESSAGE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + 256 * 1024;
 
 /// The number of changed decisions buffered for a slow reader of a replay, which evaluates past requests under a draft.
-const STREAMED_AHEAD: usize = 16;
+const REPLAY_BUFFER: usize = 16;
 
 /// Maximum concurrent explanations. Others wait, because each may decode a large file from the log.
 const EXPLANATIONS_MAX: usize = 4;
@@ -136,7 +136,7 @@ impl PolicyApi {
                 [] => node.bundle(),
                 draft => bundle::simulate::load_draft(&node.bundles, draft)?,
             };
-            let visibility = Visibility::of(&client, node.bundle().roster());
+            let visibility = Visibility::for_client(&client, node.bundle().roster());
             let is_visible = |bucket: &NamedBucket| visibility.sees_usage(&node, bucket);
             let evaluation =
                 bundle::simulate::simulate(&node.bundles, &intent, &bundle, detail_level(&client), is_visible)?;
@@ -181,7 +181,7 @@ impl PolicyApi {
         let Ok(permit) = self.replays.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
         let (node, params) = (self.node.clone(), request.into_inner());
-        let (out, stream) = mpsc::channel(STREAMED_AHEAD);
+        let (out, stream) = mpsc::channel(REPLAY_BUFFER);
         tokio::task::spawn_blocking(move || {
             let replayed = bundle::simulate::load_draft(&node.bundles, &params.draft)
                 .and_then(|draft| replay(&node.log, &draft, UnixMillis(params.since_ms), &caller, &out));

@@ -76,7 +76,7 @@ impl ReplicaApi {
 /// Commits a follower's write batch if the owner would have made the same decision. The keys, freezes and bundle must
 /// be the same. The request must have no result and must not be in progress elsewhere.
 async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
-    let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
+    let Replication::Owner { ownership, follower_batches: batch_count } = &node.replication else { return None };
     let (tenant, request) = prepared.request()?;
     let _guard = node.inflight().try_take(&tenant, request)?;
     node.check_can_participate().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
@@ -88,7 +88,7 @@ async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
     let write_batch = prepared.into_batch()?;
     let completes = write_batch.writes.iter().any(|write| matches!(write, Write::Complete { .. }));
     write(node, write_batch).await.ok()?;
-    steps_of_followers.fetch_add(1, Ordering::Relaxed);
+    batch_count.fetch_add(1, Ordering::Relaxed);
     if let Some(row) = stored.filter(|row| completes && row.reserved_id.action == Action::Sign) {
         node.record_signature(&row.reserved_id.key, SigningRole::Leader);
     }

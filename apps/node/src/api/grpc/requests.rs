@@ -26,9 +26,9 @@ pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
     let home = node
         .hsm_keys
         .get_for_tenant(&row.reserved_id.tenant, &row.reserved_id.key)
-        .map(|held| held.record.home.clone());
+        .map(|entry| entry.record.home.clone());
     // All nodes take part in retiring or destroying a key, wherever it is stored.
-    let home = home.filter(|_| KeyRetirement::of(row.reserved_id.action).is_none());
+    let home = home.filter(|_| KeyRetirement::from_action(row.reserved_id.action).is_none());
     matches!(row.state, RequestState::Completed(_)) || home.is_none_or(|home| home == *node.name())
 }
 
@@ -48,8 +48,8 @@ pub fn view_for(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request 
 }
 
 fn moves_value(node: &Node, key: &KeyName) -> bool {
-    let hsm_purpose = node.hsm_keys.get(key).map(|held| held.record.purpose);
-    let purpose = hsm_purpose.or_else(|| node.keys.get(key).map(|held| held.record.purpose));
+    let hsm_purpose = node.hsm_keys.get(key).map(|entry| entry.record.purpose);
+    let purpose = hsm_purpose.or_else(|| node.keys.get(key).map(|entry| entry.record.purpose));
     matches!(purpose, Some(Purpose::Transaction | Purpose::Raw))
 }
 

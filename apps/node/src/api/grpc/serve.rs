@@ -21,7 +21,8 @@ pub enum RunMode {
     UntilDeadline,
     /// Runs to completion even without the caller, because other nodes must receive the outcome.
     ToCompletion,
-    /// Runs to completion, and accepts the call even on a fenced node. Freezes and vetoes use this mode. They only stop work, so they are safe even if the node's state is stale.
+    /// Runs to completion, and accepts the call even on a fenced node. Freezes and vetoes use this mode. They only stop
+    /// work, so they are safe even if the node's state is stale.
     EvenIfFenced,
 }
 

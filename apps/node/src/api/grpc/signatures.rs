@@ -20,8 +20,8 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 use tracing::{Instrument as _, field};
 
-/// Maximum concurrent intents per stream. It is a quarter of a node's limit on concurrent sessions, so that a batch leaves capacity for
-/// other callers.
+/// Maximum concurrent intents per stream. It is a quarter of a node's limit on concurrent sessions, so that a batch
+/// leaves capacity for other callers.
 const CONCURRENT_MAX: usize = 16;
 
 /// Leads one signing request in a separate task, so that a client disconnect does not interrupt the session.
@@ -46,7 +46,8 @@ pub async fn sign_one(
 /// The answers of a stream.
 pub type ResponseStream = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
 
-/// Signs the intents of a stream until the client ends it or the node stops. Intents already in progress still get a response.
+/// Signs the intents of a stream until the client ends it or the node stops. Intents already in progress still get a
+/// response.
 pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::BatchSignRequest>) -> ResponseStream {
     let (out, responses) = mpsc::channel(CONCURRENT_MAX);
     tokio::spawn(async move {
@@ -94,7 +95,8 @@ async fn sign_item(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v
     v1::BatchSignResponse { index, outcome: Some(outcome) }
 }
 
-/// Signs one intent in its own slot of the node's concurrency limit, like a separate call, so that a stream cannot bypass the queue.
+/// Signs one intent in its own slot of the node's concurrency limit, like a separate call, so that a stream cannot
+/// bypass the queue.
 async fn sign_in_slot(
     node: &Arc<Node>,
     caller: &Caller,

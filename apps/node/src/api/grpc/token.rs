@@ -38,7 +38,7 @@ const MESSAGE_MAX_BYTES: usize = 2 * ENVELOPE_MAX_BYTES;
 const RESPONSES_MAX: usize = 4;
 
 /// The number of messages per stream that the HSM processes while the previous one is being stored.
-const AHEAD_MAX: usize = 2;
+const PREPARING_MAX: usize = 2;
 
 /// The state shown for a token domain with another home node. This node knows only that the domain exists.
 const REMOTE_DOMAIN_STATE: &str = "at its home";
@@ -54,7 +54,8 @@ pub fn service(node: Arc<Node>) -> TokenServiceServer<TokenApi> {
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl TokenApi {
-    /// Opens a stream of rows whose first message carries the intent. Returns the stream's state and its remaining messages.
+    /// Opens a stream of rows whose first message carries the intent. Returns the stream's state and its remaining
+    /// messages.
     async fn open<M>(
         &self,
         request: Request<Streaming<M>>,
@@ -83,40 +84,41 @@ impl TokenApi {
     }
 
     /// A token domain as clients see it. Includes its keys if this is its home node.
-    fn domain_out(&self, held: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
+    fn domain_out(&self, key_entry: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
         let node = &self.0;
         let mut out = v1::TokenDomain {
-            name: held.record.name.to_string(),
-            home: held.record.home.to_string(),
-            state: held.state().as_str().into(),
+            name: key_entry.record.name.to_string(),
+            home: key_entry.record.home.to_string(),
+            state: key_entry.state().as_str().into(),
             ..v1::TokenDomain::default()
         };
-        if held.record.home == *node.name() {
-            let domain = domain_of(&held.record).map_err(|r| status(&r))?;
+        if key_entry.record.home == *node.name() {
+            let domain = domain_of(&key_entry.record).map_err(|r| status(&r))?;
             node.vault.vaults().invalidate_record(&domain);
             let loaded = node.vault.vaults().load(&domain).map_err(|r| status(&r))?;
-            fill(&mut out, &loaded);
+            add_domain_details(&mut out, &loaded);
             let in_progress = rotations(&node.vault, &domain).map_err(|r| status(&r))?;
             out.rotations = in_progress.iter().map(rotation_out).collect();
             let pending_destruction = node.vault.vaults().store.keys_to_destroy().map_err(|e| status(&e.into()))?;
             out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
-        } else if held.state() == KeyState::Active {
+        } else if key_entry.state() == KeyState::Active {
             out.state = REMOTE_DOMAIN_STATE.into();
         }
-        if is_frozen(node, &held.record.name, &out.state) {
+        if is_frozen(node, &key_entry.record.name, &out.state) {
             out.state = FROZEN.into();
         }
         Ok(out)
     }
 
     fn find_visible(&self, name: &str, visibility: &Visibility) -> Result<HsmKeyEntry, Status> {
-        let held = KeyName::parse(name).ok().and_then(|name| self.0.hsm_keys.get(&name));
-        let visible = held.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
+        let key_entry = KeyName::parse(name).ok().and_then(|name| self.0.hsm_keys.get(&name));
+        let visible = key_entry
+            .filter(|key_entry| key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
         visible.ok_or_else(|| refused(Reason::DomainNotFound))
     }
 }
 
-fn fill(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
+fn add_domain_details(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
     let spec = loaded.checked.spec();
     if loaded.state != DomainState::Active {
         out.state = loaded.state.as_str().into();
@@ -195,10 +197,11 @@ impl TokenApi {
     ) -> Result<Response<v1::CreateDomainResponse>, Status> {
         let ctx = self.0.key.clone();
         let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateDomain).await?).await };
-        let (held, rule) = serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
-            .await?
-            .into_inner();
-        Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_out(&held)?), rule }))
+        let (key_entry, rule) =
+            serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
+                .await?
+                .into_inner();
+        Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_out(&key_entry)?), rule }))
     }
 
     async fn change_domain(
@@ -215,9 +218,9 @@ impl TokenApi {
         &self,
         request: Request<v1::GetDomainRequest>,
     ) -> Result<Response<v1::GetDomainResponse>, Status> {
-        let held = self.find_visible(&request.get_ref().name, &visibility(&self.0, &request)?)?;
-        check_is_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
-        Ok(Response::new(v1::GetDomainResponse { domain: Some(self.domain_out(&held)?) }))
+        let key_entry = self.find_visible(&request.get_ref().name, &visibility(&self.0, &request)?)?;
+        check_is_home(&key_entry.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
+        Ok(Response::new(v1::GetDomainResponse { domain: Some(self.domain_out(&key_entry)?) }))
     }
 
     async fn list_domains(
@@ -226,8 +229,9 @@ impl TokenApi {
     ) -> Result<Response<v1::ListDomainsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
         let all = self.0.hsm_keys.all().into_iter();
-        let visible = all.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
-        let domains = visible.map(|held| self.domain_out(&held)).collect::<Result<_, _>>()?;
+        let visible =
+            all.filter(|key_entry| key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let domains = visible.map(|key_entry| self.domain_out(&key_entry)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::ListDomainsResponse { domains }))
     }
 
@@ -319,22 +323,22 @@ async fn tokenize_all(
     let lines_done = batch.lines_done();
     let opened = v1::BatchTokenizeResponse { rule, home, rows: Vec::new(), lines_done };
     let mut disconnected = responses.send(Ok(opened)).await.is_err();
-    let mut ahead = futures_util::stream::FuturesOrdered::new();
+    let mut preparing = futures_util::stream::FuturesOrdered::new();
     let mut ended = false;
-    while !(disconnected || ended && ahead.is_empty()) {
+    while !(disconnected || ended && preparing.is_empty()) {
         let prepared = tokio::select! {
-            message = inbound.message(), if !ended && ahead.len() < AHEAD_MAX => {
+            message = inbound.message(), if !ended && preparing.len() < PREPARING_MAX => {
                 match message? {
                     Some(message) => {
                         let first = batch.count(message.cards.len()).map_err(|r| status(&r))?;
                         // This starts immediately, while the previous message is being stored.
-                        ahead.push_back(tokio::spawn(batch.prepare(&node.vault, first, message.cards)));
+                        preparing.push_back(tokio::spawn(batch.prepare(&node.vault, first, message.cards)));
                     }
                     None => ended = true,
                 }
                 continue;
             }
-            Some(prepared) = ahead.next(), if !ahead.is_empty() => prepared,
+            Some(prepared) = preparing.next(), if !preparing.is_empty() => prepared,
         };
         let prepared = prepared.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
         let rows = batch.store(&node.vault, prepared).await.map_err(|r| status(&r))?;

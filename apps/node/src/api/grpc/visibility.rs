@@ -30,25 +30,26 @@ impl Visibility {
     pub const UNRESTRICTED: Self = Self { tenant: None, auditor: true, is_sole_tenant: false };
 
     /// The visibility of a client in the roster.
-    pub fn of(client: &RosterClient, roster: &Roster) -> Self {
+    pub fn for_client(client: &RosterClient, roster: &Roster) -> Self {
         let is_sole_tenant = roster.clients.iter().all(|other| other.tenant == client.tenant);
         Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), is_sole_tenant }
     }
 
-    /// Whether the caller may see data that belongs to the tenant `owner`. `None` means that this node does not know the tenant.
-    pub fn owned_by(&self, owner: Option<&Tenant>) -> bool {
+    /// Whether the caller may see data that belongs to the tenant `owner`. `None` means that this node does not know
+    /// the tenant.
+    pub fn sees_tenant(&self, owner: Option<&Tenant>) -> bool {
         self.auditor || owner.map_or(self.is_sole_tenant, |owner| Some(owner) == self.tenant.as_ref())
     }
 
     /// Whether the caller may see what belongs to a key.
     pub fn sees_key(&self, node: &Node, key: &KeyName) -> bool {
-        self.owned_by(owner(node, key).as_ref())
+        self.sees_tenant(owner(node, key).as_ref())
     }
 
     /// The active freezes that the caller may see: cluster-wide ones, and those of its keys.
     pub fn freezes(&self, node: &Node) -> Vec<v1::Freeze> {
-        let known = node.freezes.ledger();
-        let visible = known.in_force().filter(|frozen| match &frozen.freeze.scope {
+        let freeze_ledger = node.freezes.ledger();
+        let visible = freeze_ledger.in_force().filter(|frozen| match &frozen.freeze.scope {
             Scope::All => true,
             Scope::Key(key) => self.sees_key(node, key),
         });
@@ -59,7 +60,7 @@ impl Visibility {
     pub fn sees_limit(&self, info: &LimitSummary, owner: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
         let scope = info.scope.iter().map(|(field, value)| (*field, value.as_str()));
         match self.sees_owners(scope, owner) {
-            Some(own) => own,
+            Some(is_visible) => is_visible,
             None => self.sees_all() || info.by.iter().any(|field| TENANT_FIELDS.contains(field)),
         }
     }
@@ -92,7 +93,7 @@ impl Visibility {
 
     /// Whether the caller may see restricted data that belongs to no single tenant.
     pub fn sees_all(&self) -> bool {
-        self.owned_by(None)
+        self.sees_tenant(None)
     }
 
     /// Whether the caller may see everything that the fields name; `None` if they name nothing that can have an owner.
@@ -102,13 +103,13 @@ impl Visibility {
         owner: impl Fn(&str, &str) -> Option<Tenant>,
     ) -> Option<bool> {
         let tenant_fields = fields.filter(|(field, value)| TENANT_FIELDS.contains(field) && !value.is_empty());
-        tenant_fields.map(|(field, value)| self.owned_by(owner(field, value).as_ref())).reduce(|a, b| a && b)
+        tenant_fields.map(|(field, value)| self.sees_tenant(owner(field, value).as_ref())).reduce(|a, b| a && b)
     }
 }
 
 /// The visibility of a request's caller.
 pub fn visibility<T>(node: &Node, request: &Request<T>) -> Result<Visibility, Status> {
-    Ok(Visibility::of(&client(node, request)?, node.bundle().roster()))
+    Ok(Visibility::for_client(&client(node, request)?, node.bundle().roster()))
 }
 
 /// The tenant that owns the client, key or domain named by a limit's field.
@@ -158,11 +159,16 @@ mod tests {
     #[test]
     fn a_key_is_shown_to_its_tenant_and_to_auditors() {
         let acme = Tenant::parse("acme").unwrap();
-        assert!(visibility("acme", false, false).owned_by(Some(&acme)));
-        assert!(!visibility("evilco", false, false).owned_by(Some(&acme)));
-        assert!(!visibility("evilco", false, true).owned_by(Some(&acme)), "of a tenant that has no clients any more");
-        assert!(visibility("evilco", true, false).owned_by(Some(&acme)));
-        assert!(!visibility("acme", false, false).owned_by(None) && visibility("acme", false, true).owned_by(None));
+        assert!(visibility("acme", false, false).sees_tenant(Some(&acme)));
+        assert!(!visibility("evilco", false, false).sees_tenant(Some(&acme)));
+        assert!(
+            !visibility("evilco", false, true).sees_tenant(Some(&acme)),
+            "of a tenant that has no clients any more"
+        );
+        assert!(visibility("evilco", true, false).sees_tenant(Some(&acme)));
+        assert!(
+            !visibility("acme", false, false).sees_tenant(None) && visibility("acme", false, true).sees_tenant(None)
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Streams a tenant's requests as they change. The changes are read from this node's own log, so that a cursor stays valid across restarts and nothing is missed between two streams. The state of a request is read from the store.
+//! Streams a tenant's requests as they change. The changes are read from this node's own log, so that a cursor stays
+//! valid across restarts and nothing is missed between two streams. The state of a request is read from the store.
 
 use super::requests;
 use crate::net::caller::Caller;

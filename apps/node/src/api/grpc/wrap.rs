@@ -31,7 +31,8 @@ pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<KeyWrapApi> {
 }
 
 impl KeyWrapApi {
-    /// Handles `GenerateDataKey`, `Wrap`, `Unwrap` or `Rewrap`. `attached` extracts the data that accompanies the intent.
+    /// Handles `GenerateDataKey`, `Wrap`, `Unwrap` or `Rewrap`. `attached` extracts the data that accompanies the
+    /// intent.
     async fn call<M: SignedRequest>(
         &self,
         request: Request<M>,
@@ -84,9 +85,9 @@ impl KeyWrapApi {
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
         let ctx = self.0.key.clone();
         let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateKek).await?).await };
-        let (held, rule) =
+        let (key_entry, rule) =
             serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
-        Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&held)?), rule }))
+        Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&key_entry)?), rule }))
     }
 
     async fn change_kek(
@@ -99,36 +100,36 @@ impl KeyWrapApi {
 
     async fn get_kek(&self, request: Request<v1::GetKekRequest>) -> Result<Response<v1::GetKekResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let held = KeyName::parse(&request.get_ref().name).ok().and_then(|name| self.0.hsm_keys.get(&name));
-        let visible = held.filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-        let held = visible.ok_or_else(|| refused(Reason::KeyNotFound))?;
-        if !matches!(held.record.material, Material::Kek { .. }) {
+        let key_entry = KeyName::parse(&request.get_ref().name).ok().and_then(|name| self.0.hsm_keys.get(&name));
+        let visible = key_entry.filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let key_entry = visible.ok_or_else(|| refused(Reason::KeyNotFound))?;
+        if !matches!(key_entry.record.material, Material::Kek { .. }) {
             return Err(refused(Reason::KeyPurpose));
         }
-        check_is_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
-        Ok(Response::new(v1::GetKekResponse { kek: Some(self.kek_out(&held)?) }))
+        check_is_home(&key_entry.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
+        Ok(Response::new(v1::GetKekResponse { kek: Some(self.kek_out(&key_entry)?) }))
     }
 
     async fn list_keks(&self, request: Request<v1::ListKeksRequest>) -> Result<Response<v1::ListKeksResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let is_kek = |held: &HsmKeyEntry| matches!(held.record.material, Material::Kek { .. });
+        let is_kek = |key_entry: &HsmKeyEntry| matches!(key_entry.record.material, Material::Kek { .. });
         let all = self.0.hsm_keys.all().into_iter();
-        let keks = all.filter(|held| is_kek(held) && visibility.owned_by(Some(&held.record.tenant)));
-        let keks = keks.map(|held| Ok(v1::Kek { certificate: Vec::new(), ..self.kek_out(&held)? }));
+        let keks = all.filter(|key_entry| is_kek(key_entry) && visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        let keks = keks.map(|key_entry| Ok(v1::Kek { certificate: Vec::new(), ..self.kek_out(&key_entry)? }));
         Ok(Response::new(v1::ListKeksResponse { keks: keks.collect::<Result<_, Status>>()? }))
     }
 }
 
 impl KeyWrapApi {
     /// A KEK as clients see it. Includes its versions if this is its home node.
-    fn kek_out(&self, held: &HsmKeyEntry) -> Result<v1::Kek, Status> {
-        let versions = if held.record.home == *self.0.name() {
-            self.0.store.kek_versions(Some(&held.record.name)).map_err(|e| status(&e.into()))?
+    fn kek_out(&self, key_entry: &HsmKeyEntry) -> Result<v1::Kek, Status> {
+        let versions = if key_entry.record.home == *self.0.name() {
+            self.0.store.kek_versions(Some(&key_entry.record.name)).map_err(|e| status(&e.into()))?
         } else {
             Vec::new()
         };
-        let mut kek = key::encode::kek_out(held, &versions);
-        if is_frozen(&self.0, &held.record.name, &kek.state) {
+        let mut kek = key::encode::kek_out(key_entry, &versions);
+        if is_frozen(&self.0, &key_entry.record.name, &kek.state) {
             kek.state = FROZEN.into();
         }
         Ok(kek)

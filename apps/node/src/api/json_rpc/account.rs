@@ -23,8 +23,8 @@ pub fn all(node: &Node, configured: &[config::Account]) -> Vec<Account> {
 
 fn address(node: &Node, configured: &config::Account) -> Option<String> {
     let point = match node.keys.get(&configured.key) {
-        Some(held) if held.record.scheme == Scheme::EcdsaSecp256k1 => {
-            let record = &held.record;
+        Some(entry) if entry.record.scheme == Scheme::EcdsaSecp256k1 => {
+            let record = &entry.record;
             let point = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &configured.path.0);
             point.ok()?.public_key
         }
@@ -35,6 +35,6 @@ fn address(node: &Node, configured: &config::Account) -> Option<String> {
 }
 
 fn hsm_public_key(node: &Node, key: &KeyName) -> Option<Vec<u8>> {
-    let held = node.hsm_keys.get(key)?;
-    held.record.public_key().and_then(PublicKey::secp256k1_compressed).map(|point| point.to_vec())
+    let entry = node.hsm_keys.get(key)?;
+    entry.record.public_key().and_then(PublicKey::secp256k1_compressed).map(|point| point.to_vec())
 }

@@ -76,19 +76,19 @@ impl Call {
     /// A [`RpcError`] that describes the expected input.
     pub fn read(method: &str, params: Vec<Value>, chains: &[u64]) -> Result<Self, RpcError> {
         match method {
-            "eth_accounts" => no_params(params).map(|()| Self::Accounts),
-            "eth_chainId" => no_params(params).map(|()| Self::ChainId),
+            "eth_accounts" => check_no_params(params).map(|()| Self::Accounts),
+            "eth_chainId" => check_no_params(params).map(|()| Self::ChainId),
             "eth_signTransaction" => transaction(params, chains),
             // `eth_signTypedData` is the name in EIP-712, which web3.py and web3signer use.
             "eth_signTypedData" | "eth_signTypedData_v4" => typed(params, chains),
-            "personal_sign" => personal(params, chains),
-            "eth_sign" => prefixed(params, chains),
+            "personal_sign" => parse_personal_sign(params, chains),
+            "eth_sign" => parse_eth_sign(params, chains),
             other => Err(RpcError::method_not_found(other)),
         }
     }
 }
 
-fn no_params(params: Vec<Value>) -> Result<(), RpcError> {
+fn check_no_params(params: Vec<Value>) -> Result<(), RpcError> {
     if params.is_empty() { Ok(()) } else { Err(RpcError::invalid_params("This method takes no parameters.")) }
 }
 
@@ -122,7 +122,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     let signer = account(&signer, chains)?;
     let json = match data {
         Value::String(text) => text.into_bytes(),
-        Value::Object(_) if is_exact(&data) => data.to_string().into_bytes(),
+        Value::Object(_) if has_only_integers(&data) => data.to_string().into_bytes(),
         Value::Object(_) => {
             let advice = "Typed data: no type has numbers with a fraction or an exponent; write whole numbers.";
             return Err(RpcError::invalid_params(advice));
@@ -137,7 +137,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     Ok(Call::Message { signer, message: OffChainMessage::Typed { json, chain } })
 }
 
-fn personal(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
+fn parse_personal_sign(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     let bad = "This method takes the message in hex and the account. A password has no meaning here: leave it out.";
     let mut params = params.into_iter();
     let (Some(Value::String(message)), Some(signer)) = (params.next(), params.next()) else {
@@ -156,7 +156,7 @@ fn personal(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
 
 /// Parses `eth_sign` as execution-apis and EIP-1474 define it, with the EIP-191 prefix. The older form is not
 /// supported, because it signed any digest, including that of a transaction.
-fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
+fn parse_eth_sign(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     match params.as_slice() {
         [signer, Value::String(message)] => personal_message(signer, message, chains),
         _ => Err(RpcError::invalid_params("This method takes the account and the message in hex.")),
@@ -189,11 +189,11 @@ fn check_chain(chain: &str, chains: &[u64]) -> Result<(), RpcError> {
 }
 
 /// Whether every number is still what the caller wrote: the JSON reader rounds those with a fraction.
-fn is_exact(value: &Value) -> bool {
+fn has_only_integers(value: &Value) -> bool {
     match value {
         Value::Number(number) => number.is_u64() || number.is_i64(),
-        Value::Array(values) => values.iter().all(is_exact),
-        Value::Object(members) => members.values().all(is_exact),
+        Value::Array(values) => values.iter().all(has_only_integers),
+        Value::Object(members) => members.values().all(has_only_integers),
         Value::Null | Value::Bool(_) | Value::String(_) => true,
     }
 }

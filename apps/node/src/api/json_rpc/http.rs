@@ -41,20 +41,24 @@ pub fn router(endpoint: Arc<Endpoint>, caller: Caller) -> Router {
             handle(&endpoint, &caller, form, request).await
         };
         // axum adds `Allow: POST` to the fallback's response.
-        post(handler).fallback(|| async { plain(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC requests must use POST") })
+        post(handler)
+            .fallback(|| async { text_response(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC requests must use POST") })
     };
     Router::new()
         .route("/", route(TransactionFormat::Raw))
         .route("/geth", route(TransactionFormat::Geth))
-        .fallback(|| async { plain(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`") })
+        .fallback(|| async {
+            text_response(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`")
+        })
         .with_state((endpoint, caller))
 }
 
 async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionFormat, request: Request) -> Response {
-    // A cross-origin JSON request needs a CORS preflight, which fails here. Requiring JSON therefore stops other websites from using a browser's TLS client certificate.
+    // A cross-origin JSON request needs a CORS preflight, which fails here. Requiring JSON therefore stops other
+    // websites from using a browser's TLS client certificate.
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().map(str::trim) != Some("application/json") {
-        return plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be of type application/json");
+        return text_response(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be of type application/json");
     }
     // Authorise before taking a slot, so that unauthorised callers cannot exhaust the slots.
     let client = match client(endpoint, caller) {
@@ -66,15 +70,15 @@ async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, form: TransactionForm
     };
     let Ok(_slot) = endpoint.bodies.try_acquire() else {
         discard(request.into_body()).await;
-        return shed(endpoint);
+        return overloaded_response(endpoint);
     };
     let body = match timeout(BODY_TIMEOUT, Limited::new(request.into_body(), BODY_MAX_BYTES).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            return plain(StatusCode::PAYLOAD_TOO_LARGE, "the body must be at most 256 KiB");
+            return text_response(StatusCode::PAYLOAD_TOO_LARGE, "the body must be at most 256 KiB");
         }
-        Ok(Err(_)) => return plain(StatusCode::BAD_REQUEST, "the body could not be read"),
-        Err(_) => return plain(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
+        Ok(Err(_)) => return text_response(StatusCode::BAD_REQUEST, "the body could not be read"),
+        Err(_) => return text_response(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
     };
     let context = CallContext { caller, client: &client, until: Instant::now() + RESPONSE_TIMEOUT };
     match responses(endpoint, context, form, &body).await {
@@ -146,7 +150,7 @@ fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
 /// The response when no slot is free. It uses an HTTP error status, because the call IDs are unknown without reading
 /// the body. It omits `Retry-After`, because ethers 6 (up to 6.17) reads its seconds as milliseconds and exhausts its
 /// retries immediately. Without the header, libraries back off.
-fn shed(endpoint: &Endpoint) -> Response {
+fn overloaded_response(endpoint: &Endpoint) -> Response {
     endpoint.node.metrics.count(&names::SHED, &["client"]);
     (StatusCode::TOO_MANY_REQUESTS, json(&refused(endpoint, &Reason::Overloaded.into()))).into_response()
 }
@@ -155,6 +159,6 @@ fn json(value: &Value) -> Response {
     ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-fn plain(status: StatusCode, text: &'static str) -> Response {
+fn text_response(status: StatusCode, text: &'static str) -> Response {
     (status, [(CONTENT_TYPE, "text/plain")], text).into_response()
 }

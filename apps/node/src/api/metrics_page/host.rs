@@ -19,7 +19,8 @@ pub fn allowed_names(node: &Node) -> Vec<String> {
     configured.chain(address).chain([node.name().to_string()]).collect()
 }
 
-/// Whether a request names an IP address, `localhost` or one of `names`. A request without a host is also allowed, because browsers always send one.
+/// Whether a request names an IP address, `localhost` or one of `names`. A request without a host is also allowed,
+/// because browsers always send one.
 pub fn is_allowed<B>(request: &Request<B>, names: &[String]) -> bool {
     let header = request.headers().get(http::header::HOST);
     if header.is_none() && request.uri().authority().is_none() {

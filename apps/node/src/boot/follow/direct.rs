@@ -1,5 +1,6 @@
-//! Serves a follower's direct address (`direct_listen` under `[store]`). The follower terminates TLS and tries simple calls against its own copy of the
-//! store. It verifies the intent, evaluates the policy and calls the HSM, so the owner only commits the write batch.
+//! Serves a follower's direct address (`direct_listen` under `[store]`). The follower terminates TLS and tries simple
+//! calls against its own copy of the store. It verifies the intent, evaluates the policy and calls the HSM, so the
+//! owner only commits the write batch.
 //!
 //! Any call that does not succeed this way is forwarded whole, and the owner answers as if the client had called it.
 //! This is safe because a request has one result, however often it is sent.
@@ -70,7 +71,8 @@ pub struct FollowerParts {
     pub tls: Tls,
 }
 
-/// A snapshot of the node's in-memory state. It is valid for one owner's term and one store revision, a counter that changes with the keys, freezes and bundle.
+/// A snapshot of the node's in-memory state. It is valid for one owner's term and one store revision, a counter that
+/// changes with the keys, freezes and bundle.
 struct View {
     version: (Term, u64),
     owner: Arc<OwnerLink>,
@@ -111,8 +113,9 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
     ));
     let (mut owner, mut last_fault) = (poller.owner(), None);
     loop {
-        let (now, previous, parts) = (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
-        let refreshed = match now {
+        let (current_owner, previous, parts) =
+            (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
+        let refreshed = match current_owner {
             Some((term, at)) => {
                 tokio::task::spawn_blocking(move || refresh_view(&parts, term, &at.grpc, previous)).await.ok()
             }
@@ -147,8 +150,8 @@ fn refresh_view(
         tracing::warn!(%error, "the HSM's sessions may still hold data keys");
     }
     let bundle = Arc::new(startup_bundle::find(config, &*replica.store)?.bundle);
-    let (own, roster) = (startup_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
-    let owner = Arc::new(OwnerLink::new(own, address, &roster, tls, replica.key.clone())?);
+    let (roster_entry, roster) = (startup_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
+    let owner = Arc::new(OwnerLink::new(roster_entry, address, &roster, tls, replica.key.clone())?);
     let mut local = None;
     if replica.store.schema()? == SCHEMA {
         let node = Arc::new(boot::build_follower(

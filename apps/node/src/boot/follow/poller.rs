@@ -31,12 +31,13 @@ pub struct JournalPoller {
 }
 
 impl JournalPoller {
-    /// Starts the thread for the replica with the given gRPC address. The thread also exits when this replica becomes the owner or has a
-    /// local error.
-    pub fn start(follower: Follower, own: String) -> anyhow::Result<(Self, TakeoverReceiver)> {
+    /// Starts the thread for the replica with the given gRPC address. The thread also exits when this replica becomes
+    /// the owner or has a local error.
+    pub fn start(follower: Follower, own_address: String) -> anyhow::Result<(Self, TakeoverReceiver)> {
         let ((owner_sender, owner), (reads, waiting), (end, ended)) =
             (watch::channel(None), sync_channel(READS_MAX), oneshot::channel());
-        let work = move || follow(follower, &own, &owner_sender, &waiting).map(|outcome| drop(end.send(outcome)));
+        let work =
+            move || follow(follower, &own_address, &owner_sender, &waiting).map(|outcome| drop(end.send(outcome)));
         std::thread::Builder::new().name("tally-follow".into()).spawn(work).context("cannot start a thread")?;
         Ok((Self { owner, reads }, ended))
     }
@@ -56,7 +57,7 @@ impl JournalPoller {
 
 fn follow(
     mut follower: Follower,
-    own: &str,
+    own_address: &str,
     owner: &watch::Sender<Owner>,
     waiting: &Receiver<oneshot::Sender<()>>,
 ) -> Option<Result<Ownership, ReplicaError>> {
@@ -85,14 +86,14 @@ fn follow(
             .holder()
             .and_then(|holder| Some((holder.term, serde_json::from_slice::<Listeners>(&holder.listeners).ok()?)));
         // After a crash, the lease still names this replica's own address.
-        let holder = holder.filter(|(_, listeners)| listeners.grpc != own);
+        let holder = holder.filter(|(_, listeners)| listeners.grpc != own_address);
         owner.send_if_modified(|current| std::mem::replace(current, holder.clone()) != holder);
         let message = match &following {
             FollowerState::Behind(_) => {
                 pause = Duration::ZERO;
                 continue;
             }
-            FollowerState::CaughtUp(holder) if holder.address == own => {
+            FollowerState::CaughtUp(holder) if holder.address == own_address => {
                 "waiting for the lease from this replica's previous run to expire".into()
             }
             FollowerState::CaughtUp(holder) => format!("follows {}", holder.address),

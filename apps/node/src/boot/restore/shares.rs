@@ -18,7 +18,7 @@ use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
 use tally_ports::hsm::SealingKeyId;
 use tally_ports::store::{EpochWrite, Write, WriteBatch};
-use tally_recovery::{Decryptor as _, Kind, RecoveryError, share};
+use tally_recovery::{BackupKind, Decryptor as _, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.
 type Files<'a> = [(&'a StoredBackup, &'a KeyRecord)];
@@ -44,7 +44,7 @@ async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>
     let node = &context.node;
     verify_retirements(context, files)?;
     let Some((record, certificate)) = latest(context, name, files)? else {
-        ensure!(files.iter().any(|(stored, _)| stored.label.kind == Kind::Retirement), NO_CERTIFICATE);
+        ensure!(files.iter().any(|(stored, _)| stored.label.kind == BackupKind::Retirement), NO_CERTIFICATE);
         return Ok(RETIRED.into());
     };
     let epoch = record.epoch.0;
@@ -56,9 +56,10 @@ async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>
     }
     let abandon = abandon_older_epoch(node, &record, &certificate).await?;
     let (sealed_share, message) = match decrypt_share(context, files, &record)? {
-        Some(share) => {
-            (seal(node, &record, &share).await?, format!("restored; it signs after `tally key refresh {name}`"))
-        }
+        Some(share) => (
+            encrypt_share(node, &record, &share).await?,
+            format!("restored; it signs after `tally key refresh {name}`"),
+        ),
         None => (Vec::new(), "known; this node holds no share of it".into()),
     };
     let write = Write::PutKey {
@@ -93,7 +94,8 @@ fn verify_retirements(
     RestoreContext { node, backup_dir, .. }: &RestoreContext,
     files: &Files<'_>,
 ) -> anyhow::Result<()> {
-    for (StoredBackup { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::Retirement)
+    for (StoredBackup { file, .. }, record) in
+        files.iter().filter(|(stored, _)| stored.label.kind == BackupKind::Retirement)
     {
         let certificate: RetirementCertificate = share::certificate(&backup_dir.read(file)?)?;
         let vote = node.bundle().roster().verify_with_history(|roster| certificate.verify(roster));
@@ -112,12 +114,12 @@ async fn abandon_older_epoch(
     record: &KeyRecord,
     holders: &KeyCertificate,
 ) -> anyhow::Result<Option<Write>> {
-    let Some(older) = node.keys.get(&record.name).filter(|held| held.record.epoch < record.epoch) else {
+    let Some(older) = node.keys.get(&record.name).filter(|entry| entry.record.epoch < record.epoch) else {
         return Ok(None);
     };
-    let present = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
+    let current_share = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
     ensure!(
-        matches!(present, Err(ShareError::FromBackup | ShareError::Missing)),
+        matches!(current_share, Err(ShareError::FromBackup | ShareError::Missing)),
         "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then \
          restore again",
         older.record.epoch.0
@@ -128,7 +130,9 @@ async fn abandon_older_epoch(
 }
 
 fn is_retired(files: &Files<'_>, key: &KeyRecord) -> bool {
-    files.iter().any(|(stored, record)| stored.label.kind == Kind::Retirement && record.public_key == key.public_key)
+    files
+        .iter()
+        .any(|(stored, record)| stored.label.kind == BackupKind::Retirement && record.public_key == key.public_key)
 }
 
 /// The latest certified key record in the backup directory or the store.
@@ -139,8 +143,9 @@ fn latest(
 ) -> anyhow::Result<Option<(KeyRecord, KeyCertificate)>> {
     let RestoreContext { node, backup_dir, .. } = context;
     let mut certificates = Vec::new();
-    for (stored, _) in
-        files.iter().filter(|(stored, record)| stored.label.kind == Kind::Certificate && !is_retired(files, record))
+    for (stored, _) in files
+        .iter()
+        .filter(|(stored, record)| stored.label.kind == BackupKind::Certificate && !is_retired(files, record))
     {
         certificates.push(share::certificate::<KeyCertificate>(&backup_dir.read(&stored.file)?)?);
     }
@@ -171,12 +176,13 @@ fn decrypt_share(context: &RestoreContext, files: &Files<'_>, record: &KeyRecord
     let RestoreContext { node, backup_dir, grant, .. } = context;
     let (key, me) = (record.name.clone(), node.name());
     let Some(party) = record.party(me) else { return Ok(None) };
-    let own = || files.iter().filter(|(stored, _)| stored.label.kind == Kind::Share && stored.label.node == *me);
-    let matching = own()
+    let own_share_files =
+        || files.iter().filter(|(stored, _)| stored.label.kind == BackupKind::Share && stored.label.node == *me);
+    let matching = own_share_files()
         .filter(|(_, file_record)| *file_record == record)
         .max_by_key(|(stored, _)| stored.recovery_key == grant.id());
     let Some((stored, _)) = matching else {
-        match own().map(|(_, file_record)| file_record.epoch).filter(|epoch| *epoch < record.epoch).max() {
+        match own_share_files().map(|(_, file_record)| file_record.epoch).filter(|epoch| *epoch < record.epoch).max() {
             Some(found) => bail!(RecoveryError::OlderEpoch { key, found: found.0, current: record.epoch.0 }),
             None => bail!("the backup directory has no share of epoch {}: use `tally key repair`", record.epoch.0),
         }
@@ -185,8 +191,8 @@ fn decrypt_share(context: &RestoreContext, files: &Files<'_>, record: &KeyRecord
     Ok(Some(share.map_err(|_| RecoveryError::WrongShare { key, node: me.clone() })?))
 }
 
-async fn seal(node: &Node, record: &KeyRecord, share: &BareShare) -> anyhow::Result<Vec<u8>> {
-    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+async fn encrypt_share(node: &Node, record: &KeyRecord, share: &BareShare) -> anyhow::Result<Vec<u8>> {
+    let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
     create_sealing_key(&*node.hsm, id).await?;
     Ok(node.hsm.seal(id, record.share_aad(node.name()).0.to_vec(), share.to_bytes()).await?)
 }

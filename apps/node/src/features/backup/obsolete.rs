@@ -1,6 +1,6 @@
 //! Identifies obsolete share backups, and which of them may be destroyed. Any t shares of one epoch can always
-//! reconstruct the key, so a refresh protects the key only once the backups of the old shares are gone. These may be destroyed only when the key can
-//! be restored without them.
+//! reconstruct the key, so a refresh protects the key only once the backups of the old shares are gone. These may be
+//! destroyed only when the key can be restored without them.
 //!
 //! A drill is a test in which the custodians decrypt the backups. It leaves a receipt with its result in the backup
 //! directory.
@@ -13,19 +13,19 @@ use tally_domain::Digest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_ports::store::EpochState;
-use tally_recovery::{Kind, share};
+use tally_recovery::{BackupKind, share};
 
 /// The obsolete share backups in this node's backup directory.
 pub(super) fn shares(ctx: &BackupContext) -> Vec<ObsoleteBackup> {
     let files = ctx.backups.files();
     let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
-    let certified: HashSet<Digest> = of_kind(Kind::Certificate).map(|stored| stored.label.id).collect();
+    let certified: HashSet<Digest> = of_kind(BackupKind::Certificate).map(|stored| stored.label.id).collect();
     let old = |stored: &StoredBackup| {
         let (reason, keep_reason) =
             classify(ctx, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
         Some(ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep_reason })
     };
-    of_kind(Kind::Share).filter_map(old).collect()
+    of_kind(BackupKind::Share).filter_map(old).collect()
 }
 
 /// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
@@ -36,41 +36,41 @@ fn classify(
     certified: bool,
 ) -> Option<(&'static str, Option<String>)> {
     // A retried key creation generates a different key under the same request ID.
-    let is_same_key = |now: &KeyRecord| {
-        now.public_key == record.public_key
-            || (!certified && (&now.tenant, now.request_id) == (&record.tenant, record.request_id))
+    let is_same_key = |active_record: &KeyRecord| {
+        active_record.public_key == record.public_key
+            || (!certified && (&active_record.tenant, active_record.request_id) == (&record.tenant, record.request_id))
     };
-    let Some(held) =
-        ctx.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
+    let Some(entry) =
+        ctx.keys.get(&record.name).filter(|entry| entry.state == KeyState::Active && is_same_key(&entry.record))
     else {
         return Some((
             "of a key that is not active at this node",
             Some("it may be the only remaining copy of the share".into()),
         ));
     };
-    let current = &*held.record;
+    let current = &*entry.record;
     if ctx.retirements.state(&record.name) == Some(RetirementState::Destroyed) {
         return Some(("of a destroyed key", None));
     }
     if record.epoch > current.epoch && (certified || is_change_pending(ctx, record)) {
         return Some(("of a change that is not finished here", Some("its epoch may still become active".into())));
     }
-    let former_key = ctx.backups.key_id() != Some(stored.recovery_key);
+    let has_former_recovery_key = ctx.backups.key_id() != Some(stored.recovery_key);
     let reason = match () {
         () if record.epoch < current.epoch => "of an older epoch",
         () if record != current => "of a creation or change that was stopped",
-        () if former_key => "under a former recovery key",
+        () if has_former_recovery_key => "under a former recovery key",
         () => return None,
     };
-    let lacking = holders_without(ctx, current, BackupCoverage::Both);
-    let in_doubt = ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
-    let keep_reason = if in_doubt {
+    let holders_without_backup = holders_without(ctx, current, BackupCoverage::ShareAndCertificate);
+    let is_drill_unconfirmed = ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
+    let keep_reason = if is_drill_unconfirmed {
         Some("the last drill did not pass".into())
-    } else if lacking.is_empty() {
-        (former_key && !is_drill_verified(ctx, current))
+    } else if holders_without_backup.is_empty() {
+        (has_former_recovery_key && !is_drill_verified(ctx, current))
             .then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
-        Some(format!("epoch {} is not backed up at {}", current.epoch.0, lacking.join(", ")))
+        Some(format!("epoch {} is not backed up at {}", current.epoch.0, holders_without_backup.join(", ")))
     };
     Some((reason, keep_reason))
 }
@@ -83,7 +83,7 @@ fn is_change_pending(ctx: &BackupContext, record: &KeyRecord) -> bool {
 
 /// Whether a recovery drill has decrypted this node's backup of `record`. Also true if the node holds no share.
 fn is_drill_verified(ctx: &BackupContext, record: &KeyRecord) -> bool {
-    let Some(stored) = ctx.backups.find(&share::label(Kind::Share, record, ctx.name())) else {
+    let Some(stored) = ctx.backups.find(&share::label(BackupKind::Share, record, ctx.name())) else {
         return record.party(ctx.name()).is_none();
     };
     ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| drill.proven.contains(&stored.digest.to_string()))

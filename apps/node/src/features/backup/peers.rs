@@ -7,29 +7,30 @@ use crate::state::keys::KeyEntry;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, NodeName};
 use tally_proto::v1;
-use tally_recovery::Kind;
+use tally_recovery::BackupKind;
 
 /// Returns whether this node has backed up its share of the key, and the key's quorum certificate.
-fn own(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
-    match (has_backup(ctx, Kind::Share, record), has_backup(ctx, Kind::Certificate, record)) {
+fn local_coverage(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
+    match (has_backup(ctx, BackupKind::Share, record), has_backup(ctx, BackupKind::Certificate, record)) {
         (false, _) => BackupCoverage::Nothing,
         (true, false) => BackupCoverage::Share,
-        (true, true) => BackupCoverage::Both,
+        (true, true) => BackupCoverage::ShareAndCertificate,
     }
 }
 
 /// Encodes this node's backup coverage for the `backup` field of the peer message `HeldShare`.
 pub fn status_name(ctx: &BackupContext, record: &KeyRecord) -> &'static str {
-    match own(ctx, record) {
+    match local_coverage(ctx, record) {
         BackupCoverage::Nothing => "",
         BackupCoverage::Share => "share",
-        BackupCoverage::Both => "certified",
+        BackupCoverage::ShareAndCertificate => "certified",
     }
 }
 
 /// The initial report for a peer, before its first page arrives. It marks none of `keys` as backed up.
 pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
-    let keys = keys.iter().map(|held| ((held.record.name.to_string(), held.record.epoch.0), BackupCoverage::Nothing));
+    let keys =
+        keys.iter().map(|entry| ((entry.record.name.to_string(), entry.record.epoch.0), BackupCoverage::Nothing));
     PeerBackups { recovery_key: None, keys: keys.collect() }
 }
 
@@ -37,32 +38,33 @@ pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
 pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
     report.recovery_key = Digest::from_slice(&page.recovery_key);
     for share in &page.shares {
-        let has = match share.backup.as_str() {
+        let coverage = match share.backup.as_str() {
             "share" => BackupCoverage::Share,
-            "certified" => BackupCoverage::Both,
+            "certified" => BackupCoverage::ShareAndCertificate,
             _ => BackupCoverage::Nothing,
         };
-        report.keys.insert((share.key.clone(), share.epoch), has);
+        report.keys.insert((share.key.clone(), share.epoch), coverage);
     }
 }
 
 /// The holders of a key whose backup coverage is not known to be at least `wanted`.
 pub(super) fn holders_without(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
-    let (own, key) = (own(ctx, record), (record.name.to_string(), record.epoch.0));
-    let known = ctx.backups.inventory();
-    let has = |holder: &NodeName| match known.peers.get(holder) {
-        _ if holder == ctx.name() => own,
-        // A key missing from the report was created after the report was fetched. Its share is backed up, because a node with a recovery key
-        // writes the backup before it signs the record.
+    let (own_coverage, key) = (local_coverage(ctx, record), (record.name.to_string(), record.epoch.0));
+    let backup_inventory = ctx.backups.inventory();
+    let coverage_of = |holder: &NodeName| match backup_inventory.peers.get(holder) {
+        _ if holder == ctx.name() => own_coverage,
+        // A key missing from the report was created after the report was fetched. Its share is backed up, because a
+        // node with a recovery key writes the backup before it signs the record.
         Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share),
         _ => BackupCoverage::Nothing,
     };
-    record.participants.iter().filter(|holder| has(holder) < wanted).map(ToString::to_string).collect()
+    record.participants.iter().filter(|holder| coverage_of(holder) < wanted).map(ToString::to_string).collect()
 }
 
 /// The peers that use the same recovery key as this node.
 pub(super) fn with_same_key(ctx: &BackupContext) -> Vec<String> {
-    let (own, bundle, known) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
-    let same = known.peers.iter().filter(|(_, peer)| own.is_some() && peer.recovery_key == own);
+    let (own_key_id, bundle, backup_inventory) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
+    let same =
+        backup_inventory.peers.iter().filter(|(_, peer)| own_key_id.is_some() && peer.recovery_key == own_key_id);
     same.filter(|(name, _)| bundle.roster().node(name).is_some()).map(|(name, _)| name.to_string()).collect()
 }

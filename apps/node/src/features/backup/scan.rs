@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use tally_domain::key::KeyRecord;
 use tally_medium::{BackupDir, FileStamp};
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{Kind, RecoveryKey};
+use tally_recovery::{BackupKind, RecoveryKey};
 
 /// How often apparently unchanged files are reread. Bit rot changes neither length nor modification time, and takes
 /// months.
@@ -31,8 +31,8 @@ impl Scanner {
         if full_scan {
             self.last_full_scan = Some(Instant::now());
         }
-        let moved = (ctx.clone(), target.clone());
-        let mut task = tokio::task::spawn_blocking(move || scan(&moved.0, &moved.1, full_scan));
+        let task_args = (ctx.clone(), target.clone());
+        let mut task = tokio::task::spawn_blocking(move || scan(&task_args.0, &task_args.1, full_scan));
         let outcome = match tokio::time::timeout(BACKUP_DIR_TIMEOUT, &mut task).await {
             Ok(outcome) => outcome,
             Err(_) => {
@@ -77,12 +77,12 @@ fn scan(ctx: &BackupContext, target: &BackupTarget, full_scan: bool) -> anyhow::
     // Read the drill receipt first, so that no file looks safe to destroy while a failed drill is still unknown.
     load_drill_receipt(ctx, &target.backup_dir, full_scan);
     let listed = target.backup_dir.list()?;
-    let due: BTreeSet<String> = {
+    let files_to_read: BTreeSet<String> = {
         let files = &ctx.backups.inventory().files;
         let differs = |file: &&String| full_scan || listed.get(*file) != files.get(*file).map(|(stamp, _)| stamp);
         listed.keys().chain(files.keys()).filter(differs).cloned().collect()
     };
-    for file in due {
+    for file in files_to_read {
         let _busy = ctx.backups.io_lock.blocking_lock();
         let stamp = target.backup_dir.stamp(&file);
         record_file(ctx, &file, stamp.map(|_| (stamp, read(ctx, target, &file))));
@@ -101,8 +101,8 @@ fn load_drill_receipt(ctx: &BackupContext, backup_dir: &BackupDir, full_scan: bo
     let (receipt, fault) = match backup_dir.receipt() {
         Ok(receipt) => (receipt, None),
         Err(error) => {
-            let written = stamp.and_then(|(_, at)| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-            let started_ms = u64::try_from(written.as_millis()).unwrap_or_default();
+            let modified_at = stamp.and_then(|(_, at)| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+            let started_ms = u64::try_from(modified_at.as_millis()).unwrap_or_default();
             let fault = format!(
                 "{error}; the last drill counts as failed: make the receipt readable by the node, or run the drill \
                  again"
@@ -125,7 +125,7 @@ fn read(ctx: &BackupContext, target: &BackupTarget, file: &str) -> Result<Stored
     if backup.file_name() != file {
         return Err(format!("{file} was written as {}: restore that name, or remove the file", backup.file_name()));
     }
-    let stored = StoredBackup::of(file.to_owned(), &backup);
+    let stored = StoredBackup::from_backup(file.to_owned(), &backup);
     // Compare with the known digest, because anyone can create a file with a valid checksum.
     if stored.record.is_some() && ctx.backups.file(file).is_some_and(|previous| previous.digest != stored.digest) {
         tracing::error!(file, "somebody has replaced a backup");
@@ -133,9 +133,9 @@ fn read(ctx: &BackupContext, target: &BackupTarget, file: &str) -> Result<Stored
     }
     let is_active = |key: &Arc<KeyRecord>| {
         ctx.retirements.get(&key.name).is_none()
-            && ctx.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
+            && ctx.keys.get(&key.name).is_some_and(|entry| entry.record.public_key == key.public_key)
     };
-    if stored.label.kind == Kind::Retirement && stored.record.as_ref().is_some_and(is_active) {
+    if stored.label.kind == BackupKind::Retirement && stored.record.as_ref().is_some_and(is_active) {
         return Err(format!(
             "{file} records the retirement of a key that is active on this node: find out which state is correct"
         ));
@@ -146,14 +146,14 @@ fn read(ctx: &BackupContext, target: &BackupTarget, file: &str) -> Result<Stored
 /// Records a file's current content, or its removal. If that changes the backups of a threshold key, peers fetch this
 /// node's list again.
 pub(super) fn record_file(ctx: &BackupContext, file: &str, found: Option<(FileStamp, Result<StoredBackup, String>)>) {
-    let of_key =
+    let is_for_threshold_key =
         |(_, stored): &(FileStamp, Result<StoredBackup, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
-    let is_key_backup = found.as_ref().is_some_and(of_key);
+    let is_key_backup = found.as_ref().is_some_and(is_for_threshold_key);
     let before = match found {
         Some(found) => ctx.backups.inventory().files.insert(file.to_owned(), found),
         None => ctx.backups.inventory().files.remove(file),
     };
-    if is_key_backup != before.as_ref().is_some_and(of_key) {
+    if is_key_backup != before.as_ref().is_some_and(is_for_threshold_key) {
         ctx.count_coverage_change();
     }
 }

@@ -8,7 +8,7 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
 use tally_medium::{BackupDir, FileStamp};
 use tally_recovery::drill::Receipt;
-use tally_recovery::{Backup, Kind, Label, RecoveryKey, share};
+use tally_recovery::{Backup, BackupKind, Label, RecoveryKey, share};
 
 /// The destination and encryption key for backups, from the `[recovery]` section of the configuration.
 pub struct BackupTarget {
@@ -37,7 +37,7 @@ pub struct StoredBackup {
 
 impl StoredBackup {
     /// Describes the backup in a file.
-    pub fn of(file: String, backup: &Backup) -> Self {
+    pub fn from_backup(file: String, backup: &Backup) -> Self {
         let (label, record) = (backup.label.clone(), share::record(backup).ok().map(Arc::new));
         Self {
             file,
@@ -91,7 +91,7 @@ pub enum BackupCoverage {
     /// Only the share, which is enough to recover the key offline.
     Share,
     /// The share and the key record's quorum certificate, which are enough to restore the node.
-    Both,
+    ShareAndCertificate,
 }
 
 /// A peer's report of its backups.
@@ -99,7 +99,8 @@ pub enum BackupCoverage {
 pub struct PeerBackups {
     /// Its recovery key, if it has one.
     pub recovery_key: Option<Digest>,
-    /// The peer's coverage by key name and epoch. A key that was active on this node when the report was requested, but that the peer did not list, counts as not backed up.
+    /// The peer's coverage by key name and epoch. A key that was active on this node when the report was requested, but
+    /// that the peer did not list, counts as not backed up.
     pub keys: HashMap<(String, u32), BackupCoverage>,
 }
 
@@ -119,7 +120,7 @@ pub struct BackupInventory {
     /// The error of the last failed attempt to back up each share.
     pub failed: HashMap<KeyName, String>,
     /// The status reported by the tasks that back up items other than shares.
-    pub reported: BTreeMap<Kind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
+    pub reported: BTreeMap<BackupKind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
     /// The peers' reports.
     pub peers: BTreeMap<NodeName, PeerBackups>,
 }
@@ -180,7 +181,7 @@ impl Backups {
     }
 
     /// Records all items of one kind that need a backup, and that kind's obsolete files.
-    pub fn report(&self, kind: Kind, items: Vec<BackupItem>, obsolete: Vec<ObsoleteBackup>) {
+    pub fn report(&self, kind: BackupKind, items: Vec<BackupItem>, obsolete: Vec<ObsoleteBackup>) {
         self.inventory().reported.insert(kind, (items, obsolete));
     }
 }

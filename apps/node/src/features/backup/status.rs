@@ -7,7 +7,7 @@ use crate::features::backup::state::{BackupCoverage, BackupItem, BackupItemState
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_proto::v1;
-use tally_recovery::{Kind, share};
+use tally_recovery::{BackupKind, share};
 
 /// Maximum entries per list in one response. Operators look at the first ones, and the message size is limited.
 const LISTED_MAX: usize = 200;
@@ -16,8 +16,8 @@ const LISTED_MAX: usize = 200;
 pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
     let Some(name) = KeyName::parse(&key.name).ok().filter(|name| ctx.retirements.get(name).is_none()) else { return };
     key.not_backed_up_at = match ctx.keys.get(&name) {
-        Some(held) if held.state == KeyState::Active => {
-            peers::holders_without(ctx, &held.record, BackupCoverage::Share)
+        Some(entry) if entry.state == KeyState::Active => {
+            peers::holders_without(ctx, &entry.record, BackupCoverage::Share)
         }
         None if key.home == ctx.name().as_str() => {
             let inventory = ctx.backups.inventory();
@@ -33,19 +33,19 @@ pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
 /// This node's backups, limited to the key names that `is_visible` accepts.
 pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
     let (mut items, mut old) = (shares(ctx), obsolete::shares(ctx));
-    for (kind, (more, older)) in &ctx.backups.inventory().reported {
-        items.extend(more.iter().map(|item| (*kind, item.clone())));
-        old.extend(older.iter().cloned());
+    for (kind, (reported_items, reported_obsolete)) in &ctx.backups.inventory().reported {
+        items.extend(reported_items.iter().map(|item| (*kind, item.clone())));
+        old.extend(reported_obsolete.iter().cloned());
     }
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
-    let mut old: Vec<_> = old.into_iter().filter_map(|old| old_out(ctx, old, &is_visible)).collect();
+    let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_out(ctx, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
     let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_key(ctx));
     let inventory = ctx.backups.inventory();
     let unreadable = inventory.files.values().filter_map(|(_, stored)| stored.as_ref().err());
     let drill = inventory.drill.1.as_ref();
-    let with_this_key = drill.filter(|drill| key.is_some_and(|key| drill.recovery_key == key.to_string()));
+    let current_key_drill = drill.filter(|drill| key.is_some_and(|key| drill.recovery_key == key.to_string()));
     v1::GetBackupsResponse {
         node: ctx.name().to_string(),
         time_ms: now().0,
@@ -67,22 +67,27 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
         old: old.into_iter().take(LISTED_MAX).collect(),
         drill: drill.map_or("", |drill| drill.outcome.as_str()).into(),
         drill_started_ms: drill.map_or(0, |drill| drill.started_ms),
-        drill_passed_ms: with_this_key.map_or(0, |drill| drill.passed_ms),
+        drill_passed_ms: current_key_drill.map_or(0, |drill| drill.passed_ms),
     }
 }
 
-fn shares(ctx: &BackupContext) -> Vec<(Kind, BackupItem)> {
-    let active = ctx.keys.all().into_iter().filter(|held| held.state == KeyState::Active).map(|held| held.record);
-    let own = active.filter(|record| record.party(ctx.name()).is_some() && ctx.retirements.get(&record.name).is_none());
-    own.map(|r| {
-        (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(ctx, &r) })
-    })
-    .collect()
+fn shares(ctx: &BackupContext) -> Vec<(BackupKind, BackupItem)> {
+    let active = ctx.keys.all().into_iter().filter(|entry| entry.state == KeyState::Active).map(|entry| entry.record);
+    let own_records =
+        active.filter(|record| record.party(ctx.name()).is_some() && ctx.retirements.get(&record.name).is_none());
+    own_records
+        .map(|r| {
+            (
+                BackupKind::Share,
+                BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(ctx, &r) },
+            )
+        })
+        .collect()
 }
 
 fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
     let find = |kind| ctx.backups.find(&share::label(kind, record, ctx.name()));
-    let (share, certificate) = (find(Kind::Share), find(Kind::Certificate));
+    let (share, certificate) = (find(BackupKind::Share), find(BackupKind::Certificate));
     let inventory = ctx.backups.inventory();
     let reason = match (share, certificate, inventory.failed.get(&record.name)) {
         (Some(share), Some(_), _) => return BackupItemState::BackedUp { created_at: share.created_at },
@@ -95,7 +100,7 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
     BackupItemState::Missing { reason: reason.into() }
 }
 
-fn item_out((kind, BackupItem { name, version, state }): (Kind, BackupItem)) -> v1::BackupItem {
+fn item_out((kind, BackupItem { name, version, state }): (BackupKind, BackupItem)) -> v1::BackupItem {
     let (state, reason, made_ms) = match state {
         BackupItemState::BackedUp { created_at: made } => ("backed-up", String::new(), made.0),
         BackupItemState::Missing { reason } => ("missing", reason, 0),
@@ -104,7 +109,7 @@ fn item_out((kind, BackupItem { name, version, state }): (Kind, BackupItem)) -> 
     v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }
 }
 
-fn old_out(
+fn obsolete_out(
     ctx: &BackupContext,
     ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup,
     is_visible: impl Fn(&str) -> bool,

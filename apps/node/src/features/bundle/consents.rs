@@ -15,23 +15,23 @@ use tally_domain::{NodeName, Reason, Refusal};
 /// Suffix of a consent that applies even if the old machine is still reachable.
 const EVEN_IF_ALIVE: &str = " --even-if-alive";
 
-fn seat_subject(node: &NodeName) -> String {
+fn node_subject(node: &NodeName) -> String {
     format!("node {node}")
 }
 
 /// The name under which a subject's previous consent is stored once a newer one displaces it; see [`check`].
-fn displaced(subject: &str) -> String {
+fn displaced_subject(subject: &str) -> String {
     format!("displaced {subject}")
 }
 
 /// The text of the operator's consent on a subject.
-fn accepted(config: &Config, subject: &str) -> Option<String> {
+fn consent_text(config: &Config, subject: &str) -> Option<String> {
     consent::read(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
 }
 
 fn subject_and_text(change: &Consent) -> (String, String) {
     match change {
-        Consent::NodeAssignment(seat) => (seat_subject(&seat.node), seat.to_string()),
+        Consent::NodeAssignment(assignment) => (node_subject(&assignment.node), assignment.to_string()),
         Consent::Voting(tolerance) => ("voting".into(), format!("{} {}", tolerance.faulty, tolerance.restored)),
     }
 }
@@ -42,8 +42,8 @@ fn subject_and_text(change: &Consent) -> (String, String) {
 /// An error message for the operator.
 pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
     let (subject, text) = subject_and_text(change);
-    if let Some(earlier) = accepted(config, &subject).filter(|earlier| *earlier != text) {
-        consent::record(config, &displaced(&subject), &earlier)?;
+    if let Some(earlier) = consent_text(config, &subject).filter(|earlier| *earlier != text) {
+        consent::record(config, &displaced_subject(&subject), &earlier)?;
     }
     consent::record(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
     Ok(format!(
@@ -59,7 +59,7 @@ pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> 
 /// An error message for the operator.
 pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<String> {
     let (subject, _) = subject_and_text(change);
-    consent::withdraw(config, &displaced(&subject))?;
+    consent::withdraw(config, &displaced_subject(&subject))?;
     anyhow::ensure!(
         consent::withdraw(config, &subject)?,
         "there is no consent to withdraw for {subject}: either none was given, or a bundle has used it"
@@ -69,7 +69,10 @@ pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<Stri
 
 /// Checks that the operator has consented to every part of a change.
 ///
-/// `lost_since` names the nodes that were declared gone after voting began. For them, the previous consent counts too. For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the operator consents to its removal, which overwrites the first consent. The vote on the address must still finish, because votes cannot be withdrawn.
+/// `lost_since` names the nodes that were declared gone after voting began. For them, the previous consent counts too.
+/// For example, the operator consents to a new address for node-3, and voting begins. Then node-3 fails, and the
+/// operator consents to its removal, which overwrites the first consent. The vote on the address must still finish,
+/// because votes cannot be withdrawn.
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
@@ -81,10 +84,12 @@ pub fn check(
 ) -> Result<(), Refusal> {
     for change in consents(before, after) {
         let (subject, wanted) = subject_and_text(&change);
-        let is_lost = matches!(&change, Consent::NodeAssignment(seat) if lost_since.contains(&seat.node));
-        let detail = match accepted(&ctx.config, &subject) {
+        let is_lost = matches!(&change, Consent::NodeAssignment(assignment) if lost_since.contains(&assignment.node));
+        let detail = match consent_text(&ctx.config, &subject) {
             Some(text) if text == wanted => continue,
-            Some(_) if is_lost && accepted(&ctx.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
+            Some(_) if is_lost && consent_text(&ctx.config, &displaced_subject(&subject)).as_ref() == Some(&wanted) => {
+                continue;
+            }
             Some(_) => format!("its operator has accepted a change for {subject} that differs from the bundle"),
             None => format!("its operator has accepted nothing for {subject}"),
         };
@@ -99,14 +104,15 @@ pub fn check(
 /// # Errors
 /// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
 pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
-    let text = consent::read(&ctx.config, &seat_subject(peer)).unwrap_or_default();
-    let seat = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
-    if peer == ctx.name() || !seat.is_ok_and(|seat| seat.removes_machine(roster)) {
+    let text = consent::read(&ctx.config, &node_subject(peer)).unwrap_or_default();
+    let assignment = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
+    if peer == ctx.name() || !assignment.is_ok_and(|assignment| assignment.removes_machine(roster)) {
         let detail = format!("its operator has not accepted that {peer} is gone");
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
     if ctx.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
-        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable; stop it, or consent with --even-if-alive")));
+        return Err(Refusal::new(Reason::NodeAlive)
+            .with("detail", format!("{peer} is still reachable; stop it, or consent with --even-if-alive")));
     }
     Ok(())
 }
@@ -120,10 +126,11 @@ pub fn declared_gone(ctx: &BundleContext, roster: &Roster) -> BTreeSet<NodeName>
 pub fn consume(ctx: &BundleContext, before: &Roster, after: &Roster) {
     for change in consents(before, after) {
         let (subject, wanted) = subject_and_text(&change);
-        let earlier = displaced(&subject);
-        // If the operator declared a machine gone while this change, which keeps the machine, was being voted on, that declaration is unused. Keep it for the bundle that removes the machine.
-        let applies_to_next_change = accepted(&ctx.config, &earlier) == Some(wanted)
-            && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(ctx, before, &seat.node).is_ok());
+        let earlier = displaced_subject(&subject);
+        // If the operator declared a machine gone while this change, which keeps the machine, was being voted on, that
+        // declaration is unused. Keep it for the bundle that removes the machine.
+        let applies_to_next_change = consent_text(&ctx.config, &earlier) == Some(wanted)
+            && matches!(&change, Consent::NodeAssignment(assignment) if !assignment.removes_machine(before) && check_gone(ctx, before, &assignment.node).is_ok());
         for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
             if let Err(error) = consent::withdraw(&ctx.config, &used) {
                 tracing::warn!(

@@ -9,7 +9,7 @@ use tally_proto::v1;
 /// Encodes a bundle's state for clients, with its votes, its vetoes and, while it can still become active, its changes.
 pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
     let row = &known.row;
-    let changes = if known.state.is_open() { changed(ctx, known) } else { Vec::new() };
+    let changes = if known.state.is_open() { changes_from_active(ctx, known) } else { Vec::new() };
     v1::Proposal {
         version: row.bundle.version,
         digest: row.bundle.digest.0.to_vec(),
@@ -26,7 +26,7 @@ pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
 }
 
 /// The bundle's changes to the active one.
-fn changed(ctx: &BundleContext, known: &KnownBundle) -> Vec<Change> {
+fn changes_from_active(ctx: &BundleContext, known: &KnownBundle) -> Vec<Change> {
     bundle::load_stored(ctx, &known.row.bundle.digest).map(|next| changes(&ctx.bundle(), &next)).unwrap_or_default()
 }
 
@@ -37,7 +37,14 @@ fn voters(ctx: &BundleContext, known: &KnownBundle) -> Vec<String> {
     votes
         .iter()
         .filter_map(|s| {
-            Some(bundle.roster().verify_with_history(|then| BundleVote::verify(s, then)).ok()?.0.to_string())
+            Some(
+                bundle
+                    .roster()
+                    .verify_with_history(|past_roster| BundleVote::verify(s, past_roster))
+                    .ok()?
+                    .0
+                    .to_string(),
+            )
         })
         .collect()
 }

@@ -110,13 +110,13 @@ pub async fn on_announcement(
     from: NodeName,
     request: v1::TellBundleRequest,
 ) -> Result<v1::TellBundleResponse, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
-    let digest = Digest::from_slice(&request.digest).ok_or_else(bad)?;
+    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
+    let digest = Digest::from_slice(&request.digest).ok_or_else(protocol_violation)?;
     let name = BundleName { version: request.version, digest };
     if request.vetoes.len().max(request.certificate.len()).max(request.without.len())
         > ctx.bundle().roster().max_nodes()
     {
-        return Err(bad());
+        return Err(protocol_violation());
     }
     for veto in request.vetoes {
         propose::store_veto(ctx, name, wire::signed_message_in(veto)).await?;
@@ -125,7 +125,8 @@ pub async fn on_announcement(
     if bundle::find(ctx, name)?.is_none() {
         let bytes = fetch(ctx, &from, digest).await?;
         match propose::store_from_peer(ctx, &bytes).await {
-            // The bundle may follow one that this node does not know yet. Or it is one of two bundles with the same version (a fork), and a quorum has already activated one of them.
+            // The bundle may follow one that this node does not know yet. Or it is one of two bundles with the same
+            // version (a fork), and a quorum has already activated one of them.
             Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked) => {
                 catch_up(ctx, &from).await;
                 if bundle::find(ctx, name)?.is_none() {
@@ -140,7 +141,7 @@ pub async fn on_announcement(
         let certificate = wire::bundle_certificate_in(request.certificate);
         let bytes = bundle::bytes(ctx, &digest)?;
         match propose::activate_certified(ctx, &bytes, &certificate).await {
-            Err(behind) if behind.reason == Reason::BundleChain => catch_up(ctx, &from).await,
+            Err(chain_error) if chain_error.reason == Reason::BundleChain => catch_up(ctx, &from).await,
             outcome => drop(outcome?),
         }
         return Ok(v1::TellBundleResponse::default());
@@ -149,7 +150,7 @@ pub async fn on_announcement(
         // Forward it, because the peer may crash before it has reached every node.
         gossip_bundles(ctx);
     }
-    let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| bad()));
+    let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| protocol_violation()));
     let stage = match (request.enough_willing, request.confirming) {
         (true, _) => Stage::Voting,
         (_, true) => Stage::Confirming,
@@ -257,8 +258,8 @@ pub async fn catch_up_with_all(ctx: &Arc<BundleContext>) {
     }
 }
 
-/// Sends reachable peers the pending and vetoed bundles that they have not acknowledged since this node started. Collects
-/// votes for bundles with no time lock remaining.
+/// Sends reachable peers the pending and vetoed bundles that they have not acknowledged since this node started.
+/// Collects votes for bundles with no time lock remaining.
 pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
     let known = match bundle::all(ctx) {
         Ok(known) => known,
@@ -292,10 +293,7 @@ pub fn gossip_bundles(ctx: &Arc<BundleContext>) {
 ///
 /// # Errors
 /// Those of the operation; `BUNDLE_MISMATCH` when the nodes' bundles still differ.
-pub async fn retry_on_new_bundle<T, Fut>(
-    ctx: &Arc<BundleContext>,
-    operation: impl Fn() -> Fut,
-) -> Result<T, Refusal>
+pub async fn retry_on_new_bundle<T, Fut>(ctx: &Arc<BundleContext>, operation: impl Fn() -> Fut) -> Result<T, Refusal>
 where
     Fut: Future<Output = Result<T, Refusal>>,
 {

@@ -30,7 +30,8 @@ pub fn refused(detail: impl Into<String>) -> Refusal {
     Refusal::new(Reason::BundleRoster).with("detail", detail)
 }
 
-/// Checks a change against what this node knows of its peers and keys. Excluded nodes need not have reported which bundle editions they support.
+/// Checks a change against what this node knows of its peers and keys. Excluded nodes need not have reported which
+/// bundle editions they support.
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, `BUNDLE_ROSTER`, `NODE_HOLDS_KEYS`.
@@ -39,18 +40,21 @@ pub fn check(
     active: &Bundle,
     next: &Bundle,
     change: &RosterChange,
-    without: &BTreeSet<NodeName>,
+    excluded: &BTreeSet<NodeName>,
 ) -> Result<(), Refusal> {
     if change.is_empty() {
         return Ok(());
     }
-    editions::check_remaining_nodes(ctx, active, without)?;
+    editions::check_remaining_nodes(ctx, active, excluded)?;
     Peers::dial(ctx.name(), next.roster(), &ctx.tls)
         .map_err(|error| refused(format!("a node address is invalid: {error}")))?;
-    let own = next.roster().node(ctx.name()).filter(|own| change.altered.contains(&own.name));
-    if let Some(Err(fault)) = own.map(|own| ctx.tls.check(next.roster(), own)) {
+    let own_entry = next.roster().node(ctx.name()).filter(|own_entry| change.altered.contains(&own_entry.name));
+    if let Some(Err(fault)) = own_entry.map(|own_entry| ctx.tls.check(next.roster(), own_entry)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
-        return Err(refused(format!("{} still uses a TLS certificate for another key or address; install the new one and send SIGHUP", ctx.name())));
+        return Err(refused(format!(
+            "{} still uses a TLS certificate for another key or address; install the new one and send SIGHUP",
+            ctx.name()
+        )));
     }
     let lost = lost_keys(ctx, active.roster(), next.roster());
     if lost.is_empty() {
@@ -67,9 +71,9 @@ fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyNam
     let is_removed = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
     let without_home =
         ctx.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
-    let signs = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
-    let below_threshold = ctx.keys.all().into_iter().filter(|held| {
-        let (key, holders) = (&held.record.name, &held.record.participants);
+    let is_signer = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
+    let below_threshold = ctx.keys.all().into_iter().filter(|entry| {
+        let (key, holders) = (&entry.record.name, &entry.record.participants);
         let has_share = |holder: &NodeName| {
             let state = if holder == ctx.name() {
                 ctx.shares.health().own(key)
@@ -78,13 +82,14 @@ fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyNam
             };
             before.node(holder).is_some_and(|old| after.has_machine(old)) && state.is_none_or(|state| !state.is_lost())
         };
-        let left = holders.iter().filter(|holder| signs(after, holder) && has_share(holder)).count();
-        held.state == KeyState::Active
-            && holders.iter().any(|holder| signs(before, holder) && !signs(after, holder))
-            && left < usize::from(held.record.threshold.t())
+        let remaining_holders = holders.iter().filter(|holder| is_signer(after, holder) && has_share(holder)).count();
+        entry.state == KeyState::Active
+            && holders.iter().any(|holder| is_signer(before, holder) && !is_signer(after, holder))
+            && remaining_holders < usize::from(entry.record.threshold.t())
     });
-    let all =
-        without_home.map(|held| held.record.name.clone()).chain(below_threshold.map(|held| held.record.name.clone()));
+    let all = without_home
+        .map(|entry| entry.record.name.clone())
+        .chain(below_threshold.map(|entry| entry.record.name.clone()));
     let is_declared_lost = |key: &KeyName| after.earlier.iter().any(|earlier| earlier.keys_lost.contains(key));
     all.filter(|key| ctx.retirements.get(key).is_none() && !is_declared_lost(key)).collect()
 }

@@ -49,7 +49,7 @@ pub async fn propose(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<v1::Propo
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`; `PARTICIPANTS` when fewer than a quorum vote.
 pub async fn activate(ctx: &Arc<BundleContext>, version: u64) -> Result<v1::ActivateResponse, Refusal> {
-    let known = bundle::of_version(ctx, version)?;
+    let known = bundle::by_version(ctx, version)?;
     if known.state != BundleState::Active {
         collect(ctx, known.row.bundle).await?;
     }
@@ -67,7 +67,7 @@ pub async fn store_from_peer(ctx: &Arc<BundleContext>, bytes: &[u8]) -> Result<B
 
 /// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle proposed by a client is
 /// rejected. One from a peer is stored, but gets no vote until all nodes support it.
-async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
+async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], is_from_client: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
     }
@@ -83,17 +83,17 @@ async fn store_proposal(ctx: &Arc<BundleContext>, bytes: &[u8], proposed: bool) 
              with a signed bundle";
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
-    let opened = match opened(ctx, signed, &active).await {
+    let next_bundle = match verify_successor(ctx, signed, &active).await {
         Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(ctx, bytes, name, forked).await),
-        opened => opened?,
+        next_bundle => next_bundle?,
     };
-    opened.check_time(now()).map_err(|e| refusal(&e))?;
-    let change = membership::change(&active, &opened)?;
-    if proposed {
-        editions::check(ctx, &active, &opened, &bundle::consents::declared_gone(ctx, active.roster()))?;
-        membership::check(ctx, &active, &opened, &change, &change.removed)?;
+    next_bundle.check_time(now()).map_err(|e| refusal(&e))?;
+    let change = membership::change(&active, &next_bundle)?;
+    if is_from_client {
+        editions::check(ctx, &active, &next_bundle, &bundle::consents::declared_gone(ctx, active.roster()))?;
+        membership::check(ctx, &active, &next_bundle, &change, &change.removed)?;
     }
-    let changes = changes(&active, &opened);
+    let changes = changes(&active, &next_bundle);
     let is_restrictive =
         is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(ctx, &active));
     let at = now();
@@ -120,23 +120,23 @@ fn delay_ms(ctx: &BundleContext, active: &Bundle) -> u64 {
     max.map_or(delay, |max| delay.min(max.ms))
 }
 
-/// Loads a bundle and checks that the active bundle's admins have signed it as the successor. Its validity period is not
-/// checked. Loading a bundle checks every rule, so it runs on a blocking thread, and once for each bundle.
-pub(super) async fn opened(
+/// Loads a bundle and checks that the active bundle's admins have signed it as the successor. Its validity period is
+/// not checked. Loading a bundle checks every rule, so it runs on a blocking thread, and once for each bundle.
+pub(super) async fn verify_successor(
     ctx: &Arc<BundleContext>,
     signed: SignedBundle,
     active: &Arc<Bundle>,
 ) -> Result<Arc<Bundle>, Refusal> {
     let envelope = Digest::of(&signed.to_bytes());
-    if let Some(known) = ctx.proposals.successor(ctx.bundle().digest(), envelope) {
-        return Ok(known);
+    if let Some(cached) = ctx.proposals.successor(ctx.bundle().digest(), envelope) {
+        return Ok(cached);
     }
-    let after = active.clone();
-    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&after), now()));
-    let opened = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
-    let opened = Arc::new(opened);
-    ctx.proposals.cache_successor(active.digest(), envelope, opened.clone());
-    Ok(opened)
+    let predecessor = active.clone();
+    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&predecessor), now()));
+    let next_bundle = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
+    let next_bundle = Arc::new(next_bundle);
+    ctx.proposals.cache_successor(active.digest(), envelope, next_bundle.clone());
+    Ok(next_bundle)
 }
 
 /// Logs a fork, once, as evidence: the admins have signed two bundles with one version number.
@@ -149,7 +149,7 @@ async fn log_fork(ctx: &Arc<BundleContext>, bytes: &[u8], name: BundleName, refu
         }
     }
     let refusal = refusal.with("version", name.version.to_string()).with("theirs", name.digest.to_string());
-    match bundle::of_version(ctx, name.version) {
+    match bundle::by_version(ctx, name.version) {
         Ok(ours) => refusal.with("ours", ours.row.bundle.digest.to_string()),
         Err(_) => refusal,
     }
@@ -165,11 +165,14 @@ pub async fn activate_certified(
     bytes: &[u8],
     certificate: &BundleCertificate,
 ) -> Result<bool, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
+    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
     let _lock = ctx.proposals.write_lock().await;
     let active = ctx.bundle();
     // Try earlier rosters too. An already active bundle may have replaced the voters that certified it.
-    let vote = active.roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
+    let vote = active
+        .roster()
+        .verify_with_history(|past_roster| certificate.verify(past_roster))
+        .map_err(|_| protocol_violation())?;
     let (name, previous) = (vote.bundle, active.digest());
     if bundle::find(ctx, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
         return Ok(false);
@@ -177,15 +180,15 @@ pub async fn activate_certified(
     if vote.previous != previous {
         return Err(Reason::BundleChain.into());
     }
-    certificate.verify(active.roster()).map_err(|_| bad())?;
-    let signed = SignedBundle::from_bytes(bytes).map_err(|_| bad())?;
-    let next = opened(ctx, signed, &active).await.map_err(|_| bad())?;
+    certificate.verify(active.roster()).map_err(|_| protocol_violation())?;
+    let signed = SignedBundle::from_bytes(bytes).map_err(|_| protocol_violation())?;
+    let next = verify_successor(ctx, signed, &active).await.map_err(|_| protocol_violation())?;
     if (next.version(), next.digest()) != (name.version, name.digest) {
-        return Err(bad());
+        return Err(protocol_violation());
     }
     let change = membership::change(&active, &next)?;
     if !change.removed.is_subset(&vote.excluded) {
-        return Err(bad());
+        return Err(protocol_violation());
     }
     let seen = bundle::find(ctx, name)?.is_some();
     let envelope = if seen { Vec::new() } else { bytes.to_vec() };
@@ -216,11 +219,11 @@ pub async fn activate_certified(
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
 pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
-    let (by, veto) =
-        tally_domain::activation::BundleVeto::verify(&statement, ctx.bundle().roster()).map_err(|_| bad())?;
+    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
+    let (by, veto) = tally_domain::activation::BundleVeto::verify(&statement, ctx.bundle().roster())
+        .map_err(|_| protocol_violation())?;
     if veto.bundle != name {
-        return Err(bad());
+        return Err(protocol_violation());
     }
     let _lock = ctx.proposals.write_lock().await;
     if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {

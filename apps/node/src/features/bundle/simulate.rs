@@ -68,10 +68,10 @@ pub fn simulate(
     let evaluation =
         evaluation.and_then(|evaluation| check_freezes(ctx, intent, evaluation.as_ref()).map(|()| evaluation));
     let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
-    let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
+    let cannot_simulate = || Refusal::new(Reason::ParameterRange).with("detail", detail);
     match evaluation {
         Ok(evaluation) => {
-            let evaluation = evaluation.ok_or_else(unknown)?;
+            let evaluation = evaluation.ok_or_else(cannot_simulate)?;
             let (counted, uncounted): (Vec<_>, Vec<_>) = evaluation.charges.iter().cloned().partition(|charge| {
                 let named = evaluation.buckets.iter().find(|named| named.bucket == charge.bucket);
                 named.is_some_and(&is_visible)
@@ -98,22 +98,23 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
     detail.into_iter().map(|(_, detail)| detail).chain(others).collect()
 }
 
-/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after the policy has permitted the request for key creation.
+/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after the
+/// policy has permitted the request for key creation.
 fn check_freezes(ctx: &BundleContext, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
-    let known = ctx.freezes.ledger();
+    let freeze_ledger = ctx.freezes.ledger();
     match intent.action {
         Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
         Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
-            tally_signer::shares::check_freezes(intent, &known)
+            tally_signer::shares::check_freezes(intent, &freeze_ledger)
         }
-        Action::DestroyKey => check_key_state(KeyRetirement::Destroy, &intent.key, &known),
+        Action::DestroyKey => check_key_state(KeyRetirement::Destroy, &intent.key, &freeze_ledger),
         Action::CreateKey | Action::CreateHsmKey | Action::CreateKek | Action::CreateDomain => {
             match evaluation.map(|evaluation| &evaluation.decision) {
-                Some(Decision::Permit { .. }) => known.check_key_creation(),
+                Some(Decision::Permit { .. }) => freeze_ledger.check_key_creation(),
                 Some(Decision::Deny(_) | Decision::NeedsApproval(_)) | None => Ok(()),
             }
         }
-        _ => known.check(&intent.key),
+        _ => freeze_ledger.check(&intent.key),
     }
 }
 
@@ -133,7 +134,8 @@ pub fn evaluation(
     ctx.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
 }
 
-/// Encodes a decision for a client. If `usage` is given, a permitted request that exceeds a limit's remaining budget is reported as denied.
+/// Encodes a decision for a client. If `usage` is given, a permitted request that exceeds a limit's remaining budget is
+/// reported as denied.
 pub fn evaluation_out(
     bundle: &Bundle,
     evaluation: &Evaluation,
@@ -241,15 +243,15 @@ fn public_details(denied: &Denial) -> Vec<String> {
     let Denial {
         reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, ..
     } = denied;
-    let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
-    let unpermitted = nothing && *reason == Reason::PolicyDenied;
+    let has_no_cause = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
+    let unpermitted = has_no_cause && *reason == Reason::PolicyDenied;
     let no_rule = unpermitted.then(|| NO_RULE.to_owned());
     let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
-    let beyond_rules = errors.iter().filter(|_| denied.is_builtin_check());
+    let builtin_errors = errors.iter().filter(|_| denied.is_builtin_check());
     let payment = payment.iter().map(|payment| format!("payment {payment}"));
     let attestation = denied.attestation.iter().map(ToString::to_string);
-    let own = why_opaque.iter().chain(no_text).chain(beyond_rules).cloned();
-    attestation.chain(own).chain(payment).chain(no_rule).chain(action).collect()
+    let content_errors = why_opaque.iter().chain(no_text).chain(builtin_errors).cloned();
+    attestation.chain(content_errors).chain(payment).chain(no_rule).chain(action).collect()
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.

@@ -13,11 +13,13 @@ const SUCCESSORS_MAX: usize = 4;
 /// The in-memory state of proposed bundles.
 #[derive(Default)]
 pub struct Proposals {
-    /// The last bundles that were verified as successors of the active one. The cache avoids verifying a bundle again for the vote and for the activation.
+    /// The last bundles that were verified as successors of the active one. The cache avoids verifying a bundle again
+    /// for the vote and for the activation.
     successor: Mutex<VecDeque<Successor>>,
     /// The bundle states that each peer has acknowledged since startup.
     acknowledged: Mutex<HashSet<(AnnouncedState, NodeName)>>,
-    /// The forks logged since startup, so that each is logged once. A fork is a second signed bundle with the same version.
+    /// The forks logged since startup, so that each is logged once. A fork is a second signed bundle with the same
+    /// version.
     forks: Mutex<BTreeSet<Digest>>,
     /// Held while a bundle, vote or veto is checked and written, so that it is written once even if several peers send
     /// it.

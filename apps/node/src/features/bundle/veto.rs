@@ -25,8 +25,8 @@ pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoRespons
     Ok(v1::VetoResponse { proposal: Some(proposal(&ctx, vetoed)?), rule, told: Some(acks) })
 }
 
-fn admit(ctx: &BundleContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
-    let permit = admit_veto(opened, ctx.name(), &ctx.bundle(), now())?;
+fn admit(ctx: &BundleContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
+    let permit = admit_veto(verified, ctx.name(), &ctx.bundle(), now())?;
     check_may_veto(ctx, permit.operation().bundle, &permit.intent().client)?;
     Ok((permit, Veto))
 }
@@ -47,11 +47,11 @@ impl Work for Veto {
     async fn work(
         self,
         ctx: &Arc<BundleContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let rule = started.rule().to_owned();
-        let vetoed = started.veto(&ctx.boot, now());
+        let rule = cleared.rule().to_owned();
+        let vetoed = cleared.veto(&ctx.boot, now());
         let _lock = ctx.proposals.write_lock().await;
         running.complete(vetoed.batch(&ctx.boot, now()), vetoed.message.encode_to_vec()).await?;
         tracing::warn!(bundle = %vetoed.veto.bundle, "a client has vetoed the bundle");
@@ -63,7 +63,7 @@ impl Work for Veto {
 /// The bundle must not be active or replaced yet. A client cannot veto a bundle that only removes its own rights,
 /// because its keys may have been stolen.
 fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
-    match bundle::of_version(ctx, name.version)? {
+    match bundle::by_version(ctx, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
         known if known.state.is_open() || known.state == BundleState::Vetoed => {
             let next = bundle::load_stored(ctx, &name.digest)?;

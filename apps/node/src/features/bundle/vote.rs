@@ -36,9 +36,11 @@ pub enum Stage {
     /// Nodes only say whether they would vote.
     #[default]
     Polling,
-    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a membership change with a higher version.
+    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a membership change
+    /// with a higher version.
     FirstVote,
-    /// A node that is asked to vote checks for itself that enough are willing. Competing changes with higher versions are now ignored.
+    /// A node that is asked to vote checks for itself that enough are willing. Competing changes with higher versions
+    /// are now ignored.
     Confirming,
     /// The collecting node has voted.
     Voting,
@@ -71,7 +73,7 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
             return SignedMessage::decode(voted).map(Some).map_err(|_| Reason::Tampered.into());
         }
         Some(_) => {}
-        None => may_vote(&known)?,
+        None => check_may_vote(&known)?,
     }
     let next = successor(ctx, name, &active).await?;
     let change = membership::change(&active, &next)?;
@@ -101,12 +103,12 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
             return Ok(None);
         }
     }
-    let unseated = change.removed.into_iter().collect();
+    let removed_names = change.removed.into_iter().collect();
     let write = BundleWrite::Vote {
         previous: vote.previous,
         bundle: name,
         message: statement.encode_to_vec(),
-        removed_nodes: unseated,
+        removed_nodes: removed_names,
     };
     let entry = ctx.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
     commit(ctx, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
@@ -115,10 +117,10 @@ pub async fn reply(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery
 
 async fn successor(ctx: &Arc<BundleContext>, name: BundleName, active: &Arc<Bundle>) -> Result<Arc<Bundle>, Refusal> {
     let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(|_| Reason::Tampered)?;
-    propose::opened(ctx, signed, active).await
+    propose::verify_successor(ctx, signed, active).await
 }
 
-fn may_vote(known: &KnownBundle) -> Result<(), Refusal> {
+fn check_may_vote(known: &KnownBundle) -> Result<(), Refusal> {
     match known.state {
         BundleState::Ready => Ok(()),
         BundleState::TimeLocked => Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.due.0.to_string())),
@@ -203,7 +205,7 @@ async fn try_collect(ctx: &Arc<BundleContext>, name: BundleName) -> Result<(), R
     let active = ctx.bundle();
     let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
     if known.row.vote.is_none() || known.row.previous != Some(active.digest()) {
-        may_vote(&known)?;
+        check_may_vote(&known)?;
     }
     let change = RosterChange::between(active.roster(), successor(ctx, name, &active).await?.roster());
     if !change.is_empty() && known.row.vote.is_none() {
@@ -250,8 +252,8 @@ async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> 
     let mut replies = gossip::query_all(ctx, name, query).await?;
     replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
     check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
-    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine that waits for
-    // a lost sync source is better than a permanently blocked bundle chain.
+    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine that waits
+    // for a lost sync source is better than a permanently blocked bundle chain.
     replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
     check_quorum(&required_consenters(before, after), &replies)
 }
@@ -263,16 +265,16 @@ async fn gather_certificate(
     without: &BTreeSet<NodeName>,
 ) -> Result<BundleCertificate, Refusal> {
     let query = |stage| VoteQuery { stage, without: without.clone() };
-    let own = reply(ctx, name, &query(Stage::FirstVote)).await?;
+    let own_vote = reply(ctx, name, &query(Stage::FirstVote)).await?;
     let mut replies = gossip::query_all(ctx, name, &query(Stage::Voting)).await?;
-    replies.insert(ctx.name().clone(), Ok(own));
+    replies.insert(ctx.name().clone(), Ok(own_vote));
     let cluster = ctx.boot.cluster.clone();
     let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: without.clone() };
-    let counts = |peer: &NodeName, vote: &SignedMessage| {
+    let is_expected_vote = |peer: &NodeName, vote: &SignedMessage| {
         BundleVote::verify(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == expected)
     };
     replies.retain(|peer, reply| match reply {
-        Ok(vote) => vote.as_ref().is_some_and(|vote| counts(peer, vote)),
+        Ok(vote) => vote.as_ref().is_some_and(|vote| is_expected_vote(peer, vote)),
         Err(_) => true,
     });
     check_quorum(&quorum_without(active.roster(), without), &replies)?;

@@ -57,7 +57,8 @@ pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal>
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
-/// Rejects a filter that names an unknown tenant. With such a typo, the receiver would silently miss that tenant's events.
+/// Rejects a filter that names an unknown tenant. With such a typo, the receiver would silently miss that tenant's
+/// events.
 ///
 /// # Errors
 /// `PARAMETER_RANGE`, `STORAGE`.
@@ -132,9 +133,9 @@ impl Log for NodeLog {
     }
 
     fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal> {
-        let judged =
+        let evaluated =
             only_store_errors(evaluation(&self.ctx.bundles, intent, ApprovalInput::None, bundle, at))?.flatten();
-        Ok(match judged.map(|judged| judged.decision) {
+        Ok(match evaluated.map(|evaluated| evaluated.decision) {
             Some(Decision::NeedsApproval(needs)) => needs,
             _ => Vec::new(),
         })
@@ -145,8 +146,8 @@ impl Log for NodeLog {
         let SignResult { signed_payload, transaction_id, .. } =
             SignResult::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?;
         // Only the result of an EVM transaction is stored with its payload.
-        let of_evm = (!signed_payload.is_empty()).then(|| tally_chains::evm_transaction_hash(&signed_payload));
-        Ok(of_evm.or(Some(transaction_id).filter(|id| !id.is_empty())))
+        let evm_hash = (!signed_payload.is_empty()).then(|| tally_chains::evm_transaction_hash(&signed_payload));
+        Ok(evm_hash.or(Some(transaction_id).filter(|id| !id.is_empty())))
     }
 
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal> {

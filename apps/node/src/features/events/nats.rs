@@ -133,7 +133,8 @@ impl NatsConnection<'_> {
         self.client.connection_state() == State::Disconnected
     }
 
-    /// Publishes all events, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
+    /// Publishes all events, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a
+    /// success.
     pub(super) async fn send(
         &self,
         events: &[CloudEvent],
@@ -154,10 +155,10 @@ impl NatsConnection<'_> {
     }
 
     fn fault(&self, event: &CloudEvent, error: &PublishError) -> anyhow::Error {
-        let (subject, all) = (self.sink.subject_of(event), &self.sink.subject);
+        let (subject, prefix) = (self.sink.subject_of(event), &self.sink.subject);
         match error.kind() {
             PublishErrorKind::StreamNotFound => {
-                anyhow!("no stream matches {subject}: create one with the subjects `{all}.>`")
+                anyhow!("no stream matches {subject}: create one with the subjects `{prefix}.>`")
             }
             PublishErrorKind::TimedOut => {
                 anyhow!(

@@ -33,8 +33,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// How often a changing position is stored. A crash repeats the events of this interval.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// A sink with a backlog pauses while requests are in progress. It reads its next page of log entries after one second, or once the log has grown by two thirds of a page. So it
-/// catches up even on a node that is never idle.
+/// A sink with a backlog pauses while requests are in progress. It reads its next page of log entries after one second,
+/// or once the log has grown by two thirds of a page. So it catches up even on a node that is never idle.
 const GROWTH_MAX: u64 = PAGE_ENTRIES as u64 * 2 / 3;
 const YIELD_MAX: Duration = Duration::from_secs(1);
 const YIELD_POLL: Duration = Duration::from_millis(10);
@@ -153,7 +153,7 @@ impl Publisher {
 
     /// Delivers over one connection, until that is idle or lost.
     async fn deliver(&mut self, target: &Target) -> Result<(), Failure> {
-        let (mut connection, mut used) = (None, Instant::now());
+        let (mut connection, mut last_used) = (None, Instant::now());
         loop {
             let from = self.position();
             let page = self.reader.page(from, u64::MAX)?;
@@ -166,7 +166,7 @@ impl Publisher {
                     (None, Target::Nats(sink)) => Connection::Nats(Box::new(sink.connect().await?)),
                 };
                 self.send(connection.insert(open), &page.events).await?;
-                used = Instant::now();
+                last_used = Instant::now();
             }
             self.move_to(page.next);
             self.save_if_due().await;
@@ -176,7 +176,7 @@ impl Publisher {
             } else {
                 self.yield_to_requests().await?;
             }
-            if connection.is_some() && used.elapsed() > IDLE_MAX {
+            if connection.is_some() && last_used.elapsed() > IDLE_MAX {
                 return Ok(());
             }
         }
@@ -187,8 +187,8 @@ impl Publisher {
     async fn yield_to_requests(&self) -> Result<(), Refusal> {
         tokio::task::yield_now().await;
         let (end, until) = (|| self.ctx.sinks.outbox.log_end(), Instant::now() + YIELD_MAX);
-        let enough = end()? + GROWTH_MAX;
-        while self.ctx.inflight().count() > 0 && Instant::now() < until && end()? < enough {
+        let resume_at_size = end()? + GROWTH_MAX;
+        while self.ctx.inflight().count() > 0 && Instant::now() < until && end()? < resume_at_size {
             sleep(YIELD_POLL).await;
         }
         Ok(())

@@ -22,8 +22,8 @@ const PAGE_SIZE: usize = 64;
 /// cluster-wide together. That makes 33 pages, which are reread if freezes are lifted meanwhile.
 const PAGES_MAX: u32 = 100;
 
-/// Announces a freeze or unfreeze (an item) to every peer, together with any earlier items that the peer has not answered. Returns which peers have the item
-/// and which do not yet.
+/// Announces a freeze or unfreeze (an item) to every peer, together with any earlier items that the peer has not
+/// answered. Returns which peers have the item and which do not yet.
 pub async fn announce_to_all(ctx: &Arc<FreezeContext>, item: &FreezeItem) -> v1::Told {
     let (reachable, unreachable): (Vec<_>, Vec<_>) =
         ctx.peers.by_reachability().into_iter().partition(|peer| ctx.peers.status(peer).reachable);
@@ -126,7 +126,7 @@ pub async fn store_freeze(
     let (by, freeze) = ctx
         .bundle()
         .roster()
-        .verify_with_history(|then| Freeze::verify(&statement, then))
+        .verify_with_history(|past_roster| Freeze::verify(&statement, past_roster))
         .map_err(|_| verification_failed())?;
     let frozen = SignedFreeze { by, freeze, message: statement };
     ctx.announcements.record_response(FreezeItem::Freeze(frozen.name()), from, PeerResponse::Stored);
@@ -136,7 +136,12 @@ pub async fn store_freeze(
         return Ok(false);
     }
     let bundle = ctx.bundle();
-    freezes.check_quota(&frozen.by, &frozen.freeze.scope, bundle.roster(), frozen.is_former(bundle.roster()))?;
+    freezes.check_quota(
+        &frozen.by,
+        &frozen.freeze.scope,
+        bundle.roster(),
+        frozen.is_from_former_machine(bundle.roster()),
+    )?;
     commit(ctx, frozen.batch(&ctx.boot, now())).await?;
     tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), told_by = %from, "frozen");
     ctx.freezes.record_freeze(frozen);

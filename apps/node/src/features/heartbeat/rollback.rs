@@ -25,7 +25,7 @@ use tally_signer::fence::{CurrentState, VerifiedSignatures, find_lost_state};
 pub fn signatures_for(ctx: &HeartbeatContext, peer: &NodeName) -> Result<v1::SignedByNode, Refusal> {
     let size = peer_head(ctx, peer)?.map_or(0, |head| head.size);
     Ok(ctx.fences.with_peer(peer, |state| {
-        state.echoed = Some(fences::digest(&state.record.signed));
+        state.echoed_digest = Some(fences::digest(&state.record.signed));
         wire::signed_out(&state.record.signed, size)
     }))
 }
@@ -45,14 +45,14 @@ pub async fn check_own_signatures(
     let own_size = ctx.store.log_size()?;
     let entry =
         verified.entry.as_ref().map(|(_, entry)| log::proof::leaf(&ctx.log, entry.index)).transpose()?.flatten();
-    let mut own = CurrentState { start: ctx.boot.start(), size: own_size, entry, root: None };
+    let mut current_state = CurrentState { start: ctx.boot.start(), size: own_size, entry, root: None };
     // Compare the incarnations and the last entry first, which is cheap. Computing the root reads part of the log.
-    let mut lost_state = find_lost_state(&VerifiedSignatures { log: None, ..verified.clone() }, &own);
+    let mut lost_state = find_lost_state(&VerifiedSignatures { log: None, ..verified.clone() }, &current_state);
     if let (None, Some(log)) = (lost_state, &verified.log) {
         if log.size <= own_size {
-            own.root = Some(log::proof::root(&ctx.log, log.size).await?);
+            current_state.root = Some(log::proof::root(&ctx.log, log.size).await?);
         }
-        lost_state = find_lost_state(&verified, &own);
+        lost_state = find_lost_state(&verified, &current_state);
     }
     match lost_state {
         Some(lack) => {
@@ -62,7 +62,7 @@ pub async fn check_own_signatures(
             ctx.fences.record_rollback(peer, &signed);
         }
         None => ctx.fences.with_peer(peer, |state| {
-            (state.lost_state, state.record.ahead, state.seen_entries) = (None, false, size);
+            (state.lost_state, state.record.has_seen_lost_state, state.seen_entries) = (None, false, size);
         }),
     }
     Ok(())
@@ -73,7 +73,7 @@ pub async fn check_own_signatures(
 /// # Errors
 /// `STORAGE`.
 pub async fn fence_if_rolled_back(ctx: &HeartbeatContext, peer: &NodeName, lost_state: &[u8]) -> Result<(), Refusal> {
-    let echoed = ctx.fences.with_peer(peer, |state| state.echoed);
+    let echoed = ctx.fences.with_peer(peer, |state| state.echoed_digest);
     let is_fenced = peer_head(ctx, peer)?.is_some_and(|head| head.fenced);
     if is_fenced || echoed.is_none() || Digest::from_slice(lost_state) != echoed {
         return Ok(());
@@ -121,7 +121,8 @@ pub async fn log_acceptance(
     let is_new = ctx.fences.with_peer(peer, |state| {
         let is_new = state.record.received_acceptance != digest;
         if is_new {
-            (state.record.received_acceptance, state.record.ahead, state.record.has_accepted) = (digest, false, true);
+            (state.record.received_acceptance, state.record.has_seen_lost_state, state.record.has_accepted) =
+                (digest, false, true);
         }
         is_new
     });
@@ -130,7 +131,9 @@ pub async fn log_acceptance(
     }
     tracing::info!(peer = %peer, "the peer's operator has accepted this node as it is");
     let entries = vec![ctx.log_entry(EventBody::RestoreAccepted { message: statement })];
-    let written = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: entries }).await;
+    let commit_result = commit(ctx, WriteBatch { writes: Vec::new(), log_entries: entries }).await;
     // If logging failed, the peer sends the acceptance again with the next heartbeat.
-    written.map(drop).inspect_err(|_| ctx.fences.with_peer(peer, |state| state.record.received_acceptance.clear()))
+    commit_result
+        .map(drop)
+        .inspect_err(|_| ctx.fences.with_peer(peer, |state| state.record.received_acceptance.clear()))
 }

@@ -18,10 +18,11 @@ type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;
 /// Makes a KEK.
 pub async fn kek(ctx: &HsmBackupContext, id: KekId) -> CreateResult<GeneratedKek> {
     let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_kek(id).await) };
-    Ok(match with_copy(ctx, HomeKey::Kek(id), &target.key).await? {
-        Ok(RecoverableKey { installed, .. }) => {
-            Ok(GeneratedKek { check_value: installed.check_value.ok_or(Reason::Hsm)?, transfer: installed.transfer })
-        }
+    Ok(match create_with_backup_copy(ctx, HomeKey::Kek(id), &target.key).await? {
+        Ok(RecoverableKey { installed, .. }) => Ok(GeneratedKek {
+            check_value: installed.check_value.ok_or(Reason::Hsm)?,
+            wrapped_for_standby: installed.wrapped_for_standby,
+        }),
         Err(error) => Err(error),
     })
 }
@@ -29,7 +30,9 @@ pub async fn kek(ctx: &HsmBackupContext, id: KekId) -> CreateResult<GeneratedKek
 /// Creates a key of a token domain. Returns it wrapped under the transfer key if there is a standby HSM.
 pub async fn vault_key(ctx: &HsmBackupContext, key: VaultKey) -> CreateResult<Option<Vec<u8>>> {
     let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_vault_key(key).await) };
-    Ok(with_copy(ctx, HomeKey::Vault(key), &target.key).await?.map(|created| created.installed.transfer))
+    Ok(create_with_backup_copy(ctx, HomeKey::Vault(key), &target.key)
+        .await?
+        .map(|created| created.installed.wrapped_for_standby))
 }
 
 /// Creates a signing key, or finds the one from an earlier attempt. It gets no backup copy if the HSM cannot wrap this
@@ -39,10 +42,12 @@ pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: HsmScheme
     if let Some((copy, _)) = ctx.vault_store.key_copy(&id.0)? {
         return Ok(Ok(PublicKey::from_spki(&copy.public_key).map_err(|_| Reason::Tampered)?));
     }
-    Ok(match with_copy(ctx, HomeKey::Signing(id, scheme), &target.key).await? {
+    Ok(match create_with_backup_copy(ctx, HomeKey::Signing(id, scheme), &target.key).await? {
         Ok(created) => Ok(created.public_key.ok_or(Reason::Hsm)?),
         Err(HsmError::Unsupported { .. }) => ctx.hsm.create_signing_key(id, scheme).await,
-        // Only a key created without a backup copy has its public key in the HSM. If the public key is missing, the key was created with a copy that a crash lost before it was stored. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
+        // Only a key created without a backup copy has its public key in the HSM. If the public key is missing, the key
+        // was created with a copy that a crash lost before it was stored. It is not destroyed, because a rolled-back
+        // store looks the same, and in that case the key is in use.
         Err(HsmError::KeyExists { .. }) => match ctx.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
                 let detail = "this request was interrupted before its key was backed up: retry with a new request ID";
@@ -54,7 +59,11 @@ pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: HsmScheme
     })
 }
 
-async fn with_copy(ctx: &HsmBackupContext, key: HomeKey, recovery_key: &RecoveryKey) -> CreateResult<RecoverableKey> {
+async fn create_with_backup_copy(
+    ctx: &HsmBackupContext,
+    key: HomeKey,
+    recovery_key: &RecoveryKey,
+) -> CreateResult<RecoverableKey> {
     // Fail early. A new version could not wrap without its backup, whereas the previous version still can.
     check_backup_dir(ctx)?;
     let created = ctx.hsm.create_recoverable(key, recovery_key.modulus().to_vec()).await;

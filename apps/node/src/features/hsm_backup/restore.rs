@@ -21,7 +21,7 @@ use tally_ports::hsm::{HomeKey, KekId, KeyCheckValue};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
 use tally_ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Decryptor, Kind, RecoveryError};
+use tally_recovery::{BackupKind, Decryptor, RecoveryError};
 
 /// Pages between two progress messages: a few seconds of work.
 const PROGRESS_PAGES: usize = 100;
@@ -34,7 +34,7 @@ const PROBE: &[u8] = b"tally/v1/backup-probe";
 
 /// A key's file in a former machine's manifest.
 #[derive(Clone, Copy)]
-struct Former {
+struct ManifestEntry {
     file: Digest,
     /// When that manifest was signed.
     signed_at: UnixMillis,
@@ -45,13 +45,13 @@ struct Former {
 /// Where the newest backup of a key is.
 enum Source {
     /// A former machine of this node wrote the backup.
-    Former(Former),
+    FormerMachine(ManifestEntry),
     /// A former machine wrote the backup, but a later machine left no manifest and may have changed the key.
-    Skipping(Former),
+    PossiblyOutdated(ManifestEntry),
     /// This machine has backed the key up itself.
-    Own,
+    ThisMachine,
     /// A machine has left files of the key, and no manifest. An older machine's backup would undo its changes.
-    Unsigned,
+    WithoutManifest,
 }
 
 /// Refuses to serve while a key is partly restored. A token domain would issue second card tokens for its missing
@@ -78,16 +78,23 @@ pub async fn restore_all(
     opener: &dyn Decryptor,
     allow_older: bool,
 ) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
-    let this = Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity());
-    let newest_at = newest_manifest(&this, files);
-    if let Some(own) = ctx.backup.backups().target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
-        let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Manifest.as_str()));
-        let own_manifests: Vec<_> =
-            names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
+    let this_machine = Machine::new(ctx.boot.cluster.clone(), ctx.name().clone(), ctx.hsm.identity());
+    let newest_at = newest_manifest(&this_machine, files);
+    if let Some(configured_dir) =
+        ctx.backup.backups().target().map(|target| &target.backup_dir).filter(|_| !allow_older)
+    {
+        let names = configured_dir
+            .list()
+            .unwrap_or_default()
+            .into_keys()
+            .filter(|file| file.starts_with(BackupKind::Manifest.as_str()));
+        let own_manifests: Vec<_> = names
+            .filter_map(|file| Some(StoredBackup::from_backup(file.clone(), &configured_dir.read(&file).ok()?)))
+            .collect();
         ensure!(
-            newest_manifest(&this, &own_manifests) <= newest_at,
+            newest_manifest(&this_machine, &own_manifests) <= newest_at,
             "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
-            own.dir().display()
+            configured_dir.dir().display()
         );
     }
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
@@ -101,13 +108,13 @@ pub async fn restore_all(
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
             (_, Some(row)) if row.done => rekey(ctx, opener, &name, "restored before").await,
-            (Source::Own, _) => rekey(ctx, opener, &name, "its newest backup is this machine's own").await,
-            (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
-            (Source::Skipping(_), None) if !allow_older => Err(anyhow!(
+            (Source::ThisMachine, _) => rekey(ctx, opener, &name, "its newest backup is this machine's own").await,
+            (Source::WithoutManifest, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
+            (Source::PossiblyOutdated(_), None) if !allow_older => Err(anyhow!(
                 "this backup may be outdated, because a later machine of this node left no backup: \
                  {OLDER_BACKUP_ADVICE}"
             )),
-            (Source::Former(from) | Source::Skipping(from), row) => {
+            (Source::FormerMachine(from) | Source::PossiblyOutdated(from), row) => {
                 restore_key(ctx, &reader, &name, from, row.map(|row| row.file)).await
             }
         };
@@ -117,9 +124,10 @@ pub async fn restore_all(
 }
 
 /// The time of the newest manifest from another machine, or 0 if there is none.
-pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMillis {
-    let manifests =
-        files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
+pub(super) fn newest_manifest(this_machine: &Machine, files: &[StoredBackup]) -> UnixMillis {
+    let manifests = files
+        .iter()
+        .filter(|stored| stored.label.kind == BackupKind::Manifest && !this_machine.matches_label(&stored.label));
     manifests.map(|stored| stored.created_at).max().unwrap_or(UnixMillis(0))
 }
 
@@ -144,7 +152,7 @@ fn sources(
     newest_at: UnixMillis,
 ) -> anyhow::Result<BTreeMap<KeyName, Source>> {
     let (machines, mut manifests) = (Machine::all(ctx.bundle().roster(), ctx.name()), Vec::new());
-    for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == Kind::Manifest) {
+    for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == BackupKind::Manifest) {
         let (machine, manifest) = Manifest::verify(&backup_dir.read(file)?).with_context(|| file.clone())?;
         ensure!(
             machines.contains(&machine),
@@ -158,21 +166,21 @@ fn sources(
     for machine in &machines {
         let is_own = *machine.identity() == ctx.hsm.identity();
         // A machine has one manifest for each recovery key that it has had.
-        let own = manifests.iter().filter(|(by, _)| by == machine).map(|(_, manifest)| manifest);
-        let Some(manifest) = own.max_by_key(|manifest| manifest.generation) else {
-            let left = files.iter().filter(|stored| machine.matches_label(&stored.label));
-            for name in left.filter_map(|stored| KeyName::parse(&stored.label.name).ok()) {
-                sources.entry(name).or_insert(Source::Unsigned);
+        let machine_manifests = manifests.iter().filter(|(by, _)| by == machine).map(|(_, manifest)| manifest);
+        let Some(manifest) = machine_manifests.max_by_key(|manifest| manifest.generation) else {
+            let machine_files = files.iter().filter(|stored| machine.matches_label(&stored.label));
+            for name in machine_files.filter_map(|stored| KeyName::parse(&stored.label.name).ok()) {
+                sources.entry(name).or_insert(Source::WithoutManifest);
             }
             skipped |= !is_own;
             continue;
         };
         for (name, file) in &manifest.keys {
-            let from = Former { file: *file, signed_at: manifest.created_at, newest_at };
+            let from = ManifestEntry { file: *file, signed_at: manifest.created_at, newest_at };
             sources.entry(name.clone()).or_insert(match (is_own, skipped) {
-                (true, _) => Source::Own,
-                (false, true) => Source::Skipping(from),
-                (false, false) => Source::Former(from),
+                (true, _) => Source::ThisMachine,
+                (false, true) => Source::PossiblyOutdated(from),
+                (false, false) => Source::FormerMachine(from),
             });
         }
     }
@@ -184,10 +192,10 @@ async fn restore_key(
     ctx: &HsmBackupContext,
     reader: &Reader<'_>,
     name: &KeyName,
-    from: Former,
+    from: ManifestEntry,
     started: Option<Digest>,
 ) -> anyhow::Result<String> {
-    let Former { file, signed_at, .. } = from;
+    let ManifestEntry { file, signed_at, .. } = from;
     ensure!(
         started.is_none_or(|started| started == file),
         "the restore of this key was started from another backup: use that backup to finish it"
@@ -221,15 +229,19 @@ async fn restore_key(
 /// `None` if no quorum certificate assigns the name to this key.
 fn name_batch(ctx: &HsmBackupContext, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
     ensure!(record.home == *ctx.name(), "the key's home node is {}, not this node", record.home);
-    let known = ctx.hsm_keys.get(&record.name);
-    if known.as_ref().is_some_and(|held| *held.record == *record && held.certificate.is_some()) {
+    let existing = ctx.hsm_keys.get(&record.name);
+    if existing.as_ref().is_some_and(|entry| *entry.record == *record && entry.certificate.is_some()) {
         return Ok(Some(WriteBatch::default()));
     }
     let Some(signed) = &image.certificate else { return Ok(None) };
-    let is_free = known.is_none_or(|held| *held.record == *record) && ctx.keys.get(&record.name).is_none();
-    ensure!(is_free, "the name of this key is another key's name on this node: restore into a cluster that has not reused the name");
+    let is_free = existing.is_none_or(|entry| *entry.record == *record) && ctx.keys.get(&record.name).is_none();
+    ensure!(
+        is_free,
+        "the name of this key is another key's name on this node: restore into a cluster that has not \
+         reused the name"
+    );
     let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
-    let certified = ctx.bundle().roster().verify_with_history(|then| certificate.verify(then));
+    let certified = ctx.bundle().roster().verify_with_history(|past_roster| certificate.verify(past_roster));
     ensure!(
         certified.as_ref() == Ok(record),
         "the key's quorum certificate does not verify against the current roster or its history"
@@ -261,11 +273,12 @@ async fn install(
             .iter()
             .find(|live| copy.object == live.object())
             .context("the backup file contains a copy that matches none of its live keys")?;
-        let opened = opener.decrypt(&copy.carrier)?;
+        let carrier_key = opener.decrypt(&copy.carrier)?;
         if recovery_key.id() != opener.id() {
-            (copy.recovery_key, copy.carrier) = (recovery_key.id().0.to_vec(), recovery_key.encrypt(opened.expose())?);
+            (copy.recovery_key, copy.carrier) =
+                (recovery_key.id().0.to_vec(), recovery_key.encrypt(carrier_key.expose())?);
         }
-        transfers.extend(install_in_hsms(ctx, key, *live, opened, copy).await?);
+        transfers.extend(install_in_hsms(ctx, key, *live, carrier_key, copy).await?);
     }
     Ok((image, transfers))
 }
@@ -275,10 +288,10 @@ async fn begin(
     ctx: &HsmBackupContext,
     opener: &dyn Decryptor,
     key: &KeyFile,
-    from: Former,
+    from: ManifestEntry,
     mut batch: WriteBatch,
 ) -> anyhow::Result<()> {
-    let Former { file, newest_at, .. } = from;
+    let ManifestEntry { file, newest_at, .. } = from;
     let (image, transfers) = install(ctx, opener, key, |_| true).await?;
     let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
     batch.log_entries.push(ctx.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
@@ -286,7 +299,10 @@ async fn begin(
         file,
         versions,
     })));
-    batch.writes.push(BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, transfers }.into());
+    batch.writes.push(
+        BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, wrapped_for_standby: transfers }
+            .into(),
+    );
     Ok(commit(ctx, batch).await?)
 }
 
@@ -305,12 +321,12 @@ async fn install_in_hsms(
         file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
     // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
     let nonzero = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
-    let both = nonzero(recorded.map(|version| version.check_value)).zip(nonzero(installed.check_value));
+    let check_values = nonzero(recorded.map(|version| version.check_value)).zip(nonzero(installed.check_value));
     ensure!(
-        both.is_none_or(|(recorded, here)| recorded == here),
+        check_values.is_none_or(|(recorded, restored_value)| recorded == restored_value),
         "the key restored to the HSM has another check value than the one recorded in the backup"
     );
-    match (key, installed.transfer) {
+    match (key, installed.wrapped_for_standby) {
         (HomeKey::Kek(id), Some(transfer)) => {
             let standby_value = ctx.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
             ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);

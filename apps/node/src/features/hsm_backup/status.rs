@@ -13,16 +13,17 @@ use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KeyName};
 use tally_recovery::drill::Outcome;
 use tally_recovery::hsm_backup::{is_hsm_backup, kind_of};
-use tally_recovery::{Kind, RecoveryError};
+use tally_recovery::{BackupKind, RecoveryError};
 
-/// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes raises no alarm.
+/// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes
+/// raises no alarm.
 const LAG_MAX_MS: u64 = 30_000;
 
 const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate \
      everything that depends on this key, and retire this one";
 
-/// The information about KEKs and token domains that the status shows. Those features depend on this one, so it cannot call
-/// them directly.
+/// The information about KEKs and token domains that the status shows. Those features depend on this one, so it cannot
+/// call them directly.
 pub trait KeyFacts: Send + Sync {
     /// The number of a KEK's newest version.
     fn last_kek_version(&self, kek: &KeyName) -> Option<KekNumber>;
@@ -40,30 +41,30 @@ pub struct DomainFacts {
 /// Publishes the backup task's current state to the node's status.
 pub(super) fn report(writer: &BackupWriter) {
     let ctx = &writer.ctx;
-    let mut former = ctx.backup.backups().files();
-    former.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
-    let mut own = ctx.hsm_keys.all();
-    own.retain(|held| held.record.home == *ctx.name() && ctx.retirements.get(&held.record.name).is_none());
-    own.retain(|held| domain(writer, &held.record).is_none_or(|domain| domain.state != DomainState::Deleted));
-    for kind in [Kind::Kek, Kind::Domain, Kind::HsmSigningKey] {
+    let mut former_files = ctx.backup.backups().files();
+    former_files.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
+    let mut home_keys = ctx.hsm_keys.all();
+    home_keys.retain(|entry| entry.record.home == *ctx.name() && ctx.retirements.get(&entry.record.name).is_none());
+    home_keys.retain(|entry| domain(writer, &entry.record).is_none_or(|domain| domain.state != DomainState::Deleted));
+    for kind in [BackupKind::Kek, BackupKind::Domain, BackupKind::HsmSigningKey] {
         let item = |record: &HsmKeyRecord| BackupItem {
             name: record.name.to_string(),
             version: writer.facts.last_kek_version(&record.name).map_or(1, |number| number.0.into()),
-            state: state(writer, record, &former),
+            state: state(writer, record, &former_files),
         };
-        let items = own.iter().map(|held| &*held.record).filter(|record| kind_of(record) == kind).map(item);
+        let items = home_keys.iter().map(|entry| &*entry.record).filter(|record| kind_of(record) == kind).map(item);
         ctx.backup.backups().report(kind, items.collect(), Vec::new());
     }
-    ctx.backup.backups().report(Kind::Manifest, Vec::new(), obsolete(writer, &former));
+    ctx.backup.backups().report(BackupKind::Manifest, Vec::new(), obsolete(writer, &former_files));
 }
 
 /// The state of a token domain on this machine, and whether its keys can be rotated.
 fn domain(writer: &BackupWriter, record: &HsmKeyRecord) -> Option<DomainFacts> {
-    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == Kind::Domain)?;
+    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == BackupKind::Domain)?;
     writer.facts.domain(&TokenDomain { tenant: record.tenant.clone(), name })
 }
 
-fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) -> BackupItemState {
+fn state(writer: &BackupWriter, record: &HsmKeyRecord, former_files: &[StoredBackup]) -> BackupItemState {
     let (name, kind) = (&record.name, kind_of(record));
     let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
     if writer.ctx.backup.backups().target().is_none() {
@@ -77,10 +78,10 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) 
             !writer.ctx.backup.backups().inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
         return match kind {
             _ if is_due => missing("the node is writing it"),
-            _ if former.iter().any(|stored| stored.label.name == name.as_str()) => {
+            _ if former_files.iter().any(|stored| stored.label.name == name.as_str()) => {
                 missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
             }
-            Kind::HsmSigningKey => BackupItemState::NotExportable {
+            BackupKind::HsmSigningKey => BackupItemState::NotExportable {
                 reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}"),
             },
             _ => missing("it is not on this machine, nor in the backup directory"),
@@ -94,12 +95,16 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) 
         ));
     }
     if !complete.without_copy.is_empty() {
-        let (rotates, advice) = rotation_advice(writer, record);
+        let (is_rotatable, advice) = rotation_advice(writer, record);
         let reason = format!(
             "no copy of {}, made before the recovery key was configured: {advice}",
             complete.without_copy.join(", ")
         );
-        return if rotates { BackupItemState::Missing { reason } } else { BackupItemState::NotExportable { reason } };
+        return if is_rotatable {
+            BackupItemState::Missing { reason }
+        } else {
+            BackupItemState::NotExportable { reason }
+        };
     }
     match complete.complete_at {
         Some(made) if now().0.saturating_sub(made.0) <= LAG_MAX_MS => BackupItemState::BackedUp { created_at: made },
@@ -112,7 +117,7 @@ fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) 
 fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, String) {
     let name = &record.name;
     match (kind_of(record), domain(writer, record)) {
-        (Kind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
+        (BackupKind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
         (_, Some(DomainFacts { can_rotate: true, .. })) => (true, format!("`tally domain rotate {name} --shred`")),
         (_, Some(DomainFacts { can_rotate: false, .. })) => (
             false,
@@ -125,8 +130,8 @@ fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, Strin
 
 /// Lists the files of former machines and former recovery keys. They still contain data that has since been deleted.
 /// They may be destroyed once this machine has a complete backup of their key.
-fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBackup> {
-    if former.is_empty() {
+fn obsolete(writer: &BackupWriter, former_files: &[StoredBackup]) -> Vec<ObsoleteBackup> {
+    if former_files.is_empty() {
         return Vec::new();
     }
     let key = writer.ctx.backup.backups().key_id().map(|key| key.to_string());
@@ -139,27 +144,28 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
         .1
         .as_ref()
         .map(|drill| (drill.outcome, drill.recovery_key.clone()));
-    let is_drilled = drill == key.map(|key| (Outcome::Passed, key));
+    let has_drill_passed = drill == key.map(|key| (Outcome::Passed, key));
     // A restore from an older copy does not replace the newest backup.
-    let newest = super::restore::newest_manifest(&writer.machine, former);
+    let newest = super::restore::newest_manifest(&writer.machine, former_files);
     let restores = writer.ctx.vault_store.restores().unwrap_or_default().into_iter();
     let from_newest: HashSet<KeyName> =
         restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
     let is_replaced = |stored: &StoredBackup| {
         let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
-        // Files under a former recovery key must stay while any wrapped key still needs that recovery key, because the grant for re-encrypting it is built from those files.
+        // Files under a former recovery key must stay while any wrapped key still needs that recovery key, because the
+        // grant for re-encrypting it is built from those files.
         let same_key = Some(stored.recovery_key) == writer.ctx.backup.backups().key_id();
         let complete = writer
             .complete
             .get(&name)
-            .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
+            .filter(|complete| same_key || (complete.recovery_key_check.is_ok() && has_drill_passed));
         let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
         let is_saved = writer.fault.is_none() && complete.is_some_and(|complete| complete.complete_at.is_some());
         is_saved || writer.ctx.retirements.get(&name).is_some()
     };
-    let all_replaced = former.iter().filter(|stored| stored.label.kind != Kind::Manifest).all(is_replaced);
+    let all_replaced = former_files.iter().filter(|stored| stored.label.kind != BackupKind::Manifest).all(is_replaced);
     let obsolete = |stored: &StoredBackup| {
-        let may_destroy = if stored.label.kind == Kind::Manifest { all_replaced } else { is_replaced(stored) };
+        let may_destroy = if stored.label.kind == BackupKind::Manifest { all_replaced } else { is_replaced(stored) };
         let reason = if writer.machine.matches_label(&stored.label) {
             "under a former recovery key"
         } else {
@@ -170,5 +176,5 @@ fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBacku
         });
         ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep }
     };
-    former.iter().map(obsolete).collect()
+    former_files.iter().map(obsolete).collect()
 }

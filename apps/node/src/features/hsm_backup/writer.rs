@@ -21,7 +21,7 @@ use std::time::Duration;
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
 use tally_recovery::hsm_backup::{self, Machine, Manifest};
-use tally_recovery::{Kind, RecoveryError};
+use tally_recovery::{BackupKind, RecoveryError};
 
 /// The pause between rounds while files contain outdated rows. Each round cleans one page, and must leave disk
 /// bandwidth for requests.
@@ -56,8 +56,8 @@ pub(super) struct BackupWriter {
     /// Why the last round has failed.
     pub fault: Option<String>,
     /// Keys whose backup has been started, but whose new key file has not been written yet.
-    behind: HashSet<KeyName>,
-    verified: HashSet<[u8; 16]>,
+    incomplete_keys: HashSet<KeyName>,
+    verified_copies: HashSet<[u8; 16]>,
     /// The generation number of the next manifest, once it is stored.
     next_generation: Option<u64>,
     /// The last manifest written since this node started: its file's digest, and its keys.
@@ -73,8 +73,8 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
         tracked: Vec::new(),
         complete: HashMap::new(),
         fault: None,
-        behind: HashSet::new(),
-        verified: HashSet::new(),
+        incomplete_keys: HashSet::new(),
+        verified_copies: HashSet::new(),
         next_generation: None,
         published: None,
     };
@@ -116,7 +116,7 @@ impl BackupWriter {
                 record(&ctx, BackupWrite::Maintain(key.name.clone())).await?;
             }
             let is_present = self.complete.get(&key.name).is_some_and(|complete| complete.files.is_subset(&present));
-            if key.changed || key.needs_maintenance || !is_present || self.behind.contains(&key.name) {
+            if key.changed || key.needs_maintenance || !is_present || self.incomplete_keys.contains(&key.name) {
                 self.save(&key.name, &present).await.with_context(|| format!("cannot back up `{}`", key.name))?;
             }
         }
@@ -126,13 +126,13 @@ impl BackupWriter {
         if !waiting.is_empty() {
             status::report(self);
         }
-        for (_, reply) in waiting.extract_if(.., |(name, _)| !self.behind.contains(name)) {
+        for (_, reply) in waiting.extract_if(.., |(name, _)| !self.incomplete_keys.contains(name)) {
             let _send_result = reply.send(());
         }
         let more = self.discard_replaced().await?;
         let outdated = more || self.tracked.iter().any(|key| key.needs_maintenance);
         ctx.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], f64::from(u8::from(outdated)));
-        Ok(match (more || !self.behind.is_empty(), outdated) {
+        Ok(match (more || !self.incomplete_keys.is_empty(), outdated) {
             (true, _) => Duration::ZERO,
             (false, true) => CLEANUP_PAUSE,
             (false, false) => timings().hsm_backup,
@@ -155,8 +155,9 @@ impl BackupWriter {
         if manifest.as_ref().zip(self.published.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last) {
             return Ok(());
         }
-        let of_keys = self.own_files().filter(|stored| !matches!(stored.label.kind, Kind::Manifest | Kind::Cards));
-        let mut generation = of_keys.map(|stored| stored.label.version).max().unwrap_or(0);
+        let key_files =
+            self.own_files().filter(|stored| !matches!(stored.label.kind, BackupKind::Manifest | BackupKind::Cards));
+        let mut generation = key_files.map(|stored| stored.label.version).max().unwrap_or(0);
         if let Some(stored) = manifest {
             let file =
                 backup::with_backup_dir(&self.ctx.backup, move |_, target| Ok(target.backup_dir.read(&stored.file)?))
@@ -173,7 +174,7 @@ impl BackupWriter {
 
     /// Writes a key's changed pages, and then the key file if no changed pages remain.
     async fn save(&mut self, name: &KeyName, present: &HashSet<Digest>) -> anyhow::Result<()> {
-        self.behind.insert(name.clone());
+        self.incomplete_keys.insert(name.clone());
         let (ctx, key_name) = (self.ctx.clone(), name.clone());
         let unsaved = tokio::task::spawn_blocking(move || ctx.vault_store.unsaved(&key_name, PAGES_MAX)).await??;
         let mut pages = Vec::new();
@@ -201,7 +202,7 @@ impl BackupWriter {
         record(&self.ctx, BackupWrite::Saved { name: name.clone(), pages, key }).await?;
         if let Some(complete) = complete {
             self.complete.insert(name.clone(), complete);
-            self.behind.remove(name);
+            self.incomplete_keys.remove(name);
         }
         Ok(())
     }
@@ -209,8 +210,10 @@ impl BackupWriter {
     async fn write_key(&mut self, image: KeyImage, changes: u64) -> anyhow::Result<(SavedFile, CompleteBackup)> {
         let record = HsmKeyRecord::from_bytes(&image.record)?;
         let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
-        let (generation, recovery_key) =
-            (self.generation().await?, self.ctx.backup.backups().key_id().context("the node has no recovery key; set `key` under [recovery]")?);
+        let (generation, recovery_key) = (
+            self.generation().await?,
+            self.ctx.backup.backups().key_id().context("the node has no recovery key; set `key` under [recovery]")?,
+        );
         let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
         let (without_copy, recovery_key_check) =
             (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
@@ -253,15 +256,15 @@ impl BackupWriter {
     /// Records what the manifest covers: new keys in the HSM, and all changes before `started_at`.
     async fn record_complete(&mut self, started_at: UnixMillis) -> anyhow::Result<()> {
         let copies = self.complete.values().flat_map(|complete| &complete.copies);
-        let new: Vec<_> = copies.filter(|object| !self.verified.contains(*object)).copied().collect();
+        let new: Vec<_> = copies.filter(|object| !self.verified_copies.contains(*object)).copied().collect();
         if !new.is_empty() {
             record(&self.ctx, BackupWrite::Verified(new.clone())).await?;
-            self.verified.extend(new);
+            self.verified_copies.extend(new);
         }
-        for (_, complete) in self.complete.iter_mut().filter(|(name, _)| !self.behind.contains(*name)) {
+        for (_, complete) in self.complete.iter_mut().filter(|(name, _)| !self.incomplete_keys.contains(*name)) {
             complete.complete_at = Some(started_at);
         }
-        if self.behind.is_empty() {
+        if self.incomplete_keys.is_empty() {
             self.ctx.hsm_backups.record_complete(started_at);
         }
         Ok(())
@@ -270,9 +273,9 @@ impl BackupWriter {
     /// Destroys files that the manifest no longer references. Returns whether more may remain.
     async fn discard_replaced(&self) -> anyhow::Result<bool> {
         let is_replaced = |stored: &StoredBackup| {
-            let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.behind.contains(name));
+            let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.incomplete_keys.contains(name));
             let complete = name.and_then(|name| self.complete.get(&name));
-            stored.label.kind != Kind::Manifest
+            stored.label.kind != BackupKind::Manifest
                 && complete.is_some_and(|complete| !complete.files.contains(&stored.digest))
         };
         let replaced: Vec<StoredBackup> = self.own_files().filter(is_replaced).take(DISCARDED_MAX).collect();

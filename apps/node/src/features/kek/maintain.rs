@@ -3,7 +3,7 @@
 
 use crate::clock::now;
 use crate::features::kek::KekContext;
-use crate::features::kek::state::Transfer;
+use crate::features::kek::state::StandbyCopy;
 use crate::state::backoff::Backoff;
 use crate::state::disk::commit;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ const TRANSFERS_MAX: usize = 32;
 /// The KEK maintenance task, with the backoff state that it carries between rounds.
 #[derive(Default)]
 pub struct KekMaintenance {
-    destructions: Backoff,
-    transfers: Backoff,
+    destruction_backoff: Backoff,
+    replication_backoff: Backoff,
 }
 
 impl KekMaintenance {
     /// Runs one round. Failed work is retried in later rounds, with backoff.
     pub async fn round(&mut self, ctx: &Arc<KekContext>) {
-        if self.destructions.is_due(Instant::now()) {
+        if self.destruction_backoff.is_due(Instant::now()) {
             self.destroy_due(ctx).await;
         }
-        if self.transfers.is_due(Instant::now()) {
-            self.transfer(ctx).await;
+        if self.replication_backoff.is_due(Instant::now()) {
+            self.replicate_pending(ctx).await;
         }
     }
 
@@ -44,29 +44,29 @@ impl KekMaintenance {
                 continue;
             }
             if let Err(error) = destroy_version(ctx, &kek, version).await {
-                if self.destructions.record_failure(&error, Instant::now()) {
+                if self.destruction_backoff.record_failure(&error, Instant::now()) {
                     tracing::error!(kek = %kek, version = %version.number, error, "cannot destroy a KEK version yet; retrying");
                 }
                 return;
             }
         }
-        if self.destructions.record_success() {
+        if self.destruction_backoff.record_success() {
             tracing::info!("all KEK versions due for destruction have been destroyed");
         }
     }
 
-    async fn transfer(&mut self, ctx: &Arc<KekContext>) {
+    async fn replicate_pending(&mut self, ctx: &Arc<KekContext>) {
         for _ in 0..TRANSFERS_MAX {
             let unfrozen = |kek: &KeyName| ctx.freezes.ledger().check(kek).is_ok();
             let Some(transfer) = ctx.keks.untransferred(unfrozen) else { break };
             let (kek, version) = (transfer.kek.clone(), transfer.version.number);
             match copy_to_standby(ctx, transfer).await {
-                Ok(()) if self.transfers.record_success() => {
+                Ok(()) if self.replication_backoff.record_success() => {
                     tracing::info!("the standby HSM accepts KEK versions again")
                 }
                 Ok(()) => {}
                 Err(error) => {
-                    if self.transfers.record_failure(&error.to_string(), Instant::now()) {
+                    if self.replication_backoff.record_failure(&error.to_string(), Instant::now()) {
                         tracing::warn!(kek = %kek, version = %version, %error, "cannot copy the KEK version to the standby HSM yet; retrying");
                     }
                     break;
@@ -97,7 +97,8 @@ async fn destroy_version(ctx: &Arc<KekContext>, kek: &KeyName, version: KekVersi
     Ok(())
 }
 
-/// Stores a state transition of a KEK version and returns the updated version. Returns it unchanged if the transition does not apply.
+/// Stores a state transition of a KEK version and returns the updated version. Returns it unchanged if the transition
+/// does not apply.
 async fn apply_event(
     ctx: &Arc<KekContext>,
     kek: &KeyName,
@@ -111,8 +112,8 @@ async fn apply_event(
 }
 
 /// Copies a key to the standby HSM and compares the check values.
-async fn copy_to_standby(ctx: &Arc<KekContext>, transfer: Transfer) -> Result<(), HsmError> {
-    let Transfer { kek, version, wrapped } = transfer;
+async fn copy_to_standby(ctx: &Arc<KekContext>, transfer: StandbyCopy) -> Result<(), HsmError> {
+    let StandbyCopy { kek, version, wrapped } = transfer;
     match ctx.hsm.replicate_kek(version.id, wrapped).await {
         Ok(check_value) if check_value == version.check_value => {
             tracing::info!(kek = %kek, version = %version.number, "the KEK version was copied to the standby HSM");

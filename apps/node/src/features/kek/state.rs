@@ -15,13 +15,13 @@ use tally_ports::store::Store;
 pub struct Keks {
     versions: RwLock<HashMap<KeyName, Arc<Vec<KekVersion>>>>,
     /// Keys, wrapped by the transfer key, whose presence in the standby HSM has not been confirmed since startup.
-    untransferred: Mutex<BTreeMap<KekId, Transfer>>,
+    untransferred: Mutex<BTreeMap<KekId, StandbyCopy>>,
     change_lock: tokio::sync::Mutex<()>,
 }
 
 /// A key to be copied to the standby HSM.
 #[derive(Debug, Clone)]
-pub struct Transfer {
+pub struct StandbyCopy {
     /// The KEK.
     pub kek: KeyName,
     /// The version.
@@ -38,7 +38,7 @@ impl Keks {
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keks = Self::default();
         for row in store.kek_versions(None)? {
-            keks.put(&row.kek, row.version, row.transfer);
+            keks.put(&row.kek, row.version, row.wrapped_for_standby);
         }
         Ok(keks)
     }
@@ -58,7 +58,7 @@ impl Keks {
     pub fn put(&self, kek: &KeyName, version: KekVersion, transfer: Option<Vec<u8>>) {
         if let Some(wrapped) = transfer.filter(|_| !matches!(version.state, KekState::Destroying | KekState::Destroyed))
         {
-            let transfer = Transfer { kek: kek.clone(), version, wrapped };
+            let transfer = StandbyCopy { kek: kek.clone(), version, wrapped };
             self.untransferred.lock().insert(version.id, transfer);
         }
         let mut all = self.versions.write();
@@ -75,7 +75,7 @@ impl Keks {
     }
 
     /// Returns a key that the standby HSM is not known to hold, from a KEK for which `is_eligible` returns `true`.
-    pub fn untransferred(&self, is_eligible: impl Fn(&KeyName) -> bool) -> Option<Transfer> {
+    pub fn untransferred(&self, is_eligible: impl Fn(&KeyName) -> bool) -> Option<StandbyCopy> {
         let untransferred = self.untransferred.lock();
         untransferred.values().find(|transfer| is_eligible(&transfer.kek)).cloned()
     }

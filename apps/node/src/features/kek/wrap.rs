@@ -27,18 +27,23 @@ pub async fn call(ctx: Arc<KekContext>, call: Call, action: Action, attached: At
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
     let request = call.verify(action).await?;
-    pipeline::run(&ctx, request, |ctx, opened, previous| {
-        admit(ctx, opened, previous, attached.take().ok_or(Reason::Bug)?)
+    pipeline::run(&ctx, request, |ctx, verified, previous| {
+        admit(ctx, verified, previous, attached.take().ok_or(Reason::Bug)?)
     })
     .await
 }
 
-fn admit(ctx: &KekContext, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
-    with_kek(ctx, opened, |opened, kek| {
+fn admit(
+    ctx: &KekContext,
+    verified: VerifiedIntent,
+    previous: Option<&[u8]>,
+    attached: AttachedData,
+) -> Admitted<Wrap> {
+    with_kek(ctx, verified, |verified, kek| {
         // The stored results of wrap, unwrap, rewrap and data key generation can all be decoded as a `WrapResponse`.
         let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
         let previous = previous.as_ref().map(|b| b.wrapped.as_slice());
-        Ok((admit_wrap(opened, kek, attached, previous, ctx.name(), &ctx.bundle(), now())?, Wrap))
+        Ok((admit_wrap(verified, kek, attached, previous, ctx.name(), &ctx.bundle(), now())?, Wrap))
     })
 }
 
@@ -61,28 +66,28 @@ impl Work for Wrap {
     async fn work(
         self,
         ctx: &Arc<KekContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let kek = started.intent().key.clone();
-        let (job, in_progress) = started.into_job();
-        if let Job::Generate { params: under, .. }
-        | Job::Encrypt { params: under, .. }
-        | Job::Reencrypt { to: under, .. } = &job
+        let kek = cleared.intent().key.clone();
+        let (job, in_progress) = cleared.into_job();
+        if let Job::Generate { params: wrap_params, .. }
+        | Job::Encrypt { params: wrap_params, .. }
+        | Job::Reencrypt { to: wrap_params, .. } = &job
         {
-            hsm_backup::wait_until_verified(&ctx.hsm_backup, &kek, under.kek).await?;
+            hsm_backup::wait_until_verified(&ctx.hsm_backup, &kek, wrap_params.kek).await?;
         }
         let Output { sealed, plaintext } = call_hsm(ctx, job).await?;
         let done = match (&running.previous_result, sealed, &plaintext) {
-            (Some(result), _, Some(again)) => {
-                in_progress.check(again)?;
+            (Some(result), _, Some(repeated_plaintext)) => {
+                in_progress.check(repeated_plaintext)?;
                 // There is nothing to write, but an empty write batch still fails if the KEK was frozen during the HSM
                 // call.
                 commit(ctx, unless_frozen(WriteBatch::default(), &kek)).await?;
                 return Ok(Reply { message: result.clone(), secret: plaintext });
             }
             (_, Some(sealed), _) => in_progress.with_ciphertext(sealed),
-            (_, None, Some(opened)) => in_progress.verified(opened)?,
+            (_, None, Some(decrypted)) => in_progress.verified(decrypted)?,
             (_, None, None) => return Err(Reason::Bug.into()),
         };
         running.record(done.batch(&ctx.boot, now())).await?;
@@ -102,14 +107,14 @@ struct Output {
 
 async fn call_hsm(ctx: &KekContext, job: Job) -> Result<Output, Refusal> {
     let outcome = match job {
-        Job::Generate { bytes, params: under, plaintext } => ctx
+        Job::Generate { bytes, params: wrap_params, plaintext } => ctx
             .hsm
-            .generate_data_key(bytes, under)
+            .generate_data_key(bytes, wrap_params)
             .await
             .map(|key| Output { sealed: Some(key.sealed), plaintext: plaintext.then_some(key.plaintext) }),
-        Job::Encrypt { plaintext, params: under } => sealed(ctx.hsm.wrap(under, plaintext).await),
-        Job::Decrypt { sealed, params: under } => {
-            let plaintext = ctx.hsm.unwrap(under, sealed).await;
+        Job::Encrypt { plaintext, params: wrap_params } => sealed(ctx.hsm.wrap(wrap_params, plaintext).await),
+        Job::Decrypt { sealed, params: wrap_params } => {
+            let plaintext = ctx.hsm.unwrap(wrap_params, sealed).await;
             plaintext.map(|plaintext| Output { sealed: None, plaintext: Some(plaintext) })
         }
         Job::Reencrypt { sealed: bytes, from, to } => sealed(ctx.hsm.rewrap(from, bytes, to).await),

@@ -11,15 +11,15 @@ use tally_ports::store::KekVersionRow;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.
-pub fn key_out(held: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
-    let record = &held.record;
+pub fn key_out(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
+    let record = &entry.record;
     let (scheme, root, chain_code) = (record.scheme, &record.public_key, &record.chain_code);
     let (xpub, evm_address) = match scheme {
         Scheme::EcdsaSecp256k1 => (tally_mpc::xpub(root, chain_code), tally_chains::evm_address(root)),
         Scheme::Taproot => (tally_mpc::xpub(root, chain_code), Ok(String::new())),
         Scheme::Ed25519 => (Ok(String::new()), Ok(String::new())),
     };
-    let own = tally_mpc::derive(scheme, root, chain_code, &DerivationPath::default());
+    let derived_root = tally_mpc::derive(scheme, root, chain_code, &DerivationPath::default());
     v1::Key {
         name: record.name.to_string(),
         scheme: record.scheme.as_str().into(),
@@ -28,9 +28,9 @@ pub fn key_out(held: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key
         t: record.threshold.t().into(),
         n: record.threshold.n().into(),
         epoch: record.epoch.0,
-        state: held.state.as_str().into(),
+        state: entry.state.as_str().into(),
         participants: record.participants.iter().map(ToString::to_string).collect(),
-        public_key: own.map(|own| own.public_key).unwrap_or_default(),
+        public_key: derived_root.map(|derived_root| derived_root.public_key).unwrap_or_default(),
         xpub: xpub.unwrap_or_default(),
         evm_address: evm_address.unwrap_or_default(),
         certificate: certificate.map(|c| c.signed_records.iter().map(signed_message_out).collect()).unwrap_or_default(),
@@ -46,8 +46,8 @@ pub fn key_out(held: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key
 }
 
 /// A key in an HSM as clients see it.
-pub fn hsm_key_out(held: &HsmKeyEntry) -> v1::Key {
-    let record = &held.record;
+pub fn hsm_key_out(entry: &HsmKeyEntry) -> v1::Key {
+    let record = &entry.record;
     let (public_key, pem, check_value) = match &record.material {
         Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
         Material::Kek { check_value, .. } => (Vec::new(), String::new(), check_value.to_string()),
@@ -61,12 +61,12 @@ pub fn hsm_key_out(held: &HsmKeyEntry) -> v1::Key {
         t: 1,
         n: 1,
         epoch: 0,
-        state: held.state().as_str().into(),
+        state: entry.state().as_str().into(),
         participants: vec![record.home.to_string()],
         public_key,
         xpub: String::new(),
         evm_address: evm_address(record),
-        certificate: certificate_statements(held),
+        certificate: certificate_statements(entry),
         backing: Backing::Hsm.as_str().into(),
         home: record.home.to_string(),
         pem,
@@ -79,13 +79,13 @@ pub fn hsm_key_out(held: &HsmKeyEntry) -> v1::Key {
 }
 
 /// A KEK as clients see it. Only its home node knows the versions.
-pub fn kek_out(held: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
+pub fn kek_out(entry: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
     v1::Kek {
-        name: held.record.name.to_string(),
-        home: held.record.home.to_string(),
-        state: held.state().as_str().into(),
+        name: entry.record.name.to_string(),
+        home: entry.record.home.to_string(),
+        state: entry.state().as_str().into(),
         versions: versions.iter().map(kek_version_out).collect(),
-        certificate: certificate_statements(held),
+        certificate: certificate_statements(entry),
     }
 }
 
@@ -102,12 +102,12 @@ fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
             _ => 0,
         },
         wraps: row.wraps,
-        replicable: row.transfer.is_some(),
+        replicable: row.wrapped_for_standby.is_some(),
     }
 }
 
-fn certificate_statements(held: &HsmKeyEntry) -> Vec<v1::Statement> {
-    held.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_out).collect()
+fn certificate_statements(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
+    entry.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_out).collect()
 }
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.

@@ -33,19 +33,22 @@ const HSM_ATTEMPTS_MAX: u32 = 5;
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the client wants the key at another node: this node then logs nothing.
 pub async fn create(ctx: Arc<KeyContext>, request: Request) -> Result<(HsmKeyEntry, String), Refusal> {
-    let (held, rule) = pipeline::run(&ctx, request, admit).await?;
+    let (entry, rule) = pipeline::run(&ctx, request, admit).await?;
     // Wait for the backup again, so that it includes the quorum certificate.
-    hsm_backup::wait_until_saved(&ctx.hsm_backup, &held.record.name).await?;
-    Ok((held, rule))
+    hsm_backup::wait_until_saved(&ctx.hsm_backup, &entry.record.name).await?;
+    Ok((entry, rule))
 }
 
 /// Admits the request if the name is free or already belongs to this request's key.
-fn admit(ctx: &KeyContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
-    let intent = opened.intent();
-    let own = |held: &HsmKeyEntry| (&held.record.tenant, held.record.request_id) == (&intent.tenant, intent.request_id);
-    let free = ctx.keys.get(&intent.key).is_none() && ctx.hsm_keys.get(&intent.key).is_none_or(|held| own(&held));
-    let conflict = (!free || ctx.retirements.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
-    Ok((admit_create_hsm(opened, conflict, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
+fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
+    let intent = verified.intent();
+    let is_from_this_request =
+        |entry: &HsmKeyEntry| (&entry.record.tenant, entry.record.request_id) == (&intent.tenant, intent.request_id);
+    let is_name_free = ctx.keys.get(&intent.key).is_none()
+        && ctx.hsm_keys.get(&intent.key).is_none_or(|entry| is_from_this_request(&entry));
+    let conflict =
+        (!is_name_free || ctx.retirements.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
+    Ok((admit_create_hsm(verified, conflict, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
 }
 
 struct CreateHsmKey;
@@ -58,28 +61,28 @@ impl Work for CreateHsmKey {
     const TIME_MAX: Duration = super::CREATE_DEADLINE;
 
     fn repeat(ctx: &KeyContext, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        let held = ctx.hsm_keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        Ok(Some((held, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
+        let entry = ctx.hsm_keys.get(&intent.key).ok_or(Reason::Tampered)?;
+        Ok(Some((entry, history::permitting_rule(ctx, &intent.tenant, intent.request_id)?)))
     }
 
     async fn work(
         self,
         ctx: &Arc<KeyContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let record = match ctx.hsm_keys.get(&started.intent().key) {
-            Some(held) => (*held.record).clone(),
-            None => generate_and_register(ctx, &started).await?,
+        let record = match ctx.hsm_keys.get(&cleared.intent().key) {
+            Some(entry) => (*entry.record).clone(),
+            None => generate_and_register(ctx, &cleared).await?,
         };
         hsm_backup::wait_until_saved(&ctx.hsm_backup, &record.name).await?;
-        let certificate = certify(ctx, started.verified(), &record).await?;
+        let certificate = certify(ctx, cleared.verified(), &record).await?;
         running.complete(activate_batch(&record, &certificate, &ctx.boot, now()), record.to_bytes()).await?;
         tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
-        let held = ctx.hsm_keys.put(record, Some(certificate));
-        let (ctx, active) = (ctx.clone(), held.clone());
+        let entry = ctx.hsm_keys.put(record, Some(certificate));
+        let (ctx, active) = (ctx.clone(), entry.clone());
         tokio::spawn(async move { names::announce(&ctx, &active).await });
-        Ok((held, started.rule().to_owned()))
+        Ok((entry, cleared.rule().to_owned()))
     }
 
     fn is_refusal(reason: Reason) -> bool {
@@ -90,14 +93,14 @@ impl Work for CreateHsmKey {
 /// Generates the key in the HSM and records its name on this node.
 async fn generate_and_register(
     ctx: &Arc<KeyContext>,
-    started: &ClearedPermit<RequestedKey>,
+    cleared: &ClearedPermit<RequestedKey>,
 ) -> Result<HsmKeyRecord, Refusal> {
-    match started.operation() {
+    match cleared.operation() {
         RequestedKey::Signing(spec) => {
-            let public_key = signing_key(ctx, started.object(), spec.scheme).await?;
-            let record = started.record(Material::Signing(public_key), &ctx.boot)?;
-            let mut batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
-            if ctx.vault.vaults().store.key_copy(&started.object().0)?.is_some() {
+            let public_key = signing_key(ctx, cleared.object(), spec.scheme).await?;
+            let record = cleared.record(Material::Signing(public_key), &ctx.boot)?;
+            let mut batch = register_name_batch(cleared.verified(), &record, &ctx.boot, now());
+            if ctx.vault.vaults().store.key_copy(&cleared.object().0)?.is_some() {
                 batch.writes.push(BackupWrite::Maintain(record.name.clone()).into());
             }
             commit(ctx, batch).await?;
@@ -106,21 +109,21 @@ async fn generate_and_register(
         }
         RequestedKey::Kek { .. } => {
             let (id, created) = kek::create_in_hsm(&ctx.kek).await?;
-            let record = started.record(Material::Kek { id, check_value: created.check_value }, &ctx.boot)?;
+            let record = cleared.record(Material::Kek { id, check_value: created.check_value }, &ctx.boot)?;
             let version = new_version(KekNumber::FIRST, id, &created, now());
-            let batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
-            let transfer = created.transfer.clone();
-            let batch = with_first_version(batch, started.verified(), &version, transfer, &ctx.boot, now());
+            let batch = register_name_batch(cleared.verified(), &record, &ctx.boot, now());
+            let transfer = created.wrapped_for_standby.clone();
+            let batch = with_first_version(batch, cleared.verified(), &version, transfer, &ctx.boot, now());
             commit(ctx, batch).await?;
-            ctx.kek.keks().put(&record.name, version, created.transfer);
+            ctx.kek.keks().put(&record.name, version, created.wrapped_for_standby);
             ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }
         RequestedKey::TokenDomain(checked) => {
             let record =
-                started.record(Material::Tokens { spec: Digest::of(&checked.spec().to_bytes()) }, &ctx.boot)?;
+                cleared.record(Material::Tokens { spec: Digest::of(&checked.spec().to_bytes()) }, &ctx.boot)?;
             let new = vault::first_keys(&ctx.vault, checked, &record.name, now()).await?;
-            let mut batch = register_name_batch(started.verified(), &record, &ctx.boot, now());
+            let mut batch = register_name_batch(cleared.verified(), &record, &ctx.boot, now());
             batch.writes.push(Write::Vault(VaultWrite::PutDomain(new)));
             commit(ctx, unless_frozen(batch, &record.name)).await?;
             ctx.hsm_keys.put(record.clone(), None);
@@ -143,11 +146,11 @@ async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: HsmScheme) -> 
 /// Collects signed messages from a majority of nodes, including this one, that the name belongs to this key.
 async fn certify(
     ctx: &Arc<KeyContext>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     record: &HsmKeyRecord,
 ) -> Result<HsmKeyCertificate, Refusal> {
-    let own = record.sign(ctx.boot.key(), ctx.boot.cert());
-    let announcement = &names::request(opened.envelope(), std::slice::from_ref(&own));
+    let own_vote = record.sign(ctx.boot.key(), ctx.boot.cert());
+    let announcement = &names::request(verified.envelope(), std::slice::from_ref(&own_vote));
     let request_vote = |peer| async move {
         Ok(ctx
             .peers
@@ -155,7 +158,7 @@ async fn certify(
             .await?
             .statement)
     };
-    let statements = majority::collect(ctx, own, request_vote, |statement, roster| {
+    let statements = majority::collect(ctx, own_vote, request_vote, |statement, roster| {
         HsmKeyRecord::verify(statement, roster)
             .ok()
             .and_then(|(by, peer_record)| (peer_record == *record).then_some(by))

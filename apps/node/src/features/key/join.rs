@@ -22,8 +22,8 @@ pub async fn propose_key(
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
     bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
     let (request, guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
-    if let Some(held) = ctx.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
-        return key::certificate_for(ctx, &request.opened, &held);
+    if let Some(held) = ctx.keys.get(&request.verified.intent().key).filter(|h| h.state == KeyState::Active) {
+        return key::certificate_for(ctx, &request.verified, &held);
     }
     let permit = pipeline::join(ctx, &request, key::admit).await?;
     let members = key::members(ctx)?;

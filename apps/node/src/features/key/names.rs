@@ -41,28 +41,28 @@ pub async fn on_announcement(
 ) -> Result<v1::AnnounceKeyResponse, Refusal> {
     let bundle = ctx.bundle();
     let roster = bundle.roster();
-    let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
+    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
     let origin = Origin::Peer(from.clone());
     if request.statements.len() > roster.max_nodes() {
-        return Err(bad());
+        return Err(protocol_violation());
     }
-    let opened = request::verify_forwarded(ctx, request.intent, &origin).await?;
-    tracing::Span::current().record("request", opened.intent().request_id.to_string());
+    let verified = request::verify_forwarded(ctx, request.intent, &origin).await?;
+    tracing::Span::current().record("request", verified.intent().request_id.to_string());
     let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_in).collect();
-    let first = statements.first().ok_or_else(bad)?;
-    let record = tally_signer::hsm_key::check_announcement(&opened, first, &from, roster)?;
+    let first = statements.first().ok_or_else(protocol_violation)?;
+    let record = tally_signer::hsm_key::check_announcement(&verified, first, &from, roster)?;
     let certificate = match statements.len() {
         1 => None,
         _ => Some(HsmKeyCertificate { signed_records: statements }),
     };
     if certificate
         .as_ref()
-        .is_some_and(|c| roster.verify_with_history(|then| c.verify(then)).ok().as_ref() != Some(&record))
+        .is_some_and(|c| roster.verify_with_history(|past_roster| c.verify(past_roster)).ok().as_ref() != Some(&record))
     {
-        return Err(bad());
+        return Err(protocol_violation());
     }
-    let held = assign_name(ctx, &opened, &record, origin).await?;
-    if let Some(certificate) = certificate.filter(|_| held.state() == KeyState::Pending) {
+    let entry = assign_name(ctx, &verified, &record, origin).await?;
+    if let Some(certificate) = certificate.filter(|_| entry.state() == KeyState::Pending) {
         commit(ctx, activate_batch(&record, &certificate, &ctx.boot, now())).await?;
         ctx.hsm_keys.put(record.clone(), Some(certificate));
     }
@@ -73,43 +73,43 @@ pub async fn on_announcement(
 /// Durably assigns the name to the key, unless the key already has it.
 async fn assign_name(
     ctx: &Arc<KeyContext>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     record: &HsmKeyRecord,
     origin: Origin,
 ) -> Result<HsmKeyEntry, Refusal> {
     request::look_up_key(ctx, &record.name).await;
     let other_retired = ctx.retirements.is_other_key(&record.name, Digest::of(&record.to_bytes()));
     match ctx.hsm_keys.get(&record.name) {
-        Some(held) if *held.record == *record => return Ok(held),
+        Some(entry) if *entry.record == *record => return Ok(entry),
         None if ctx.keys.get(&record.name).is_none() && !other_retired => {}
         _ => {
             tracing::warn!(key = %record.name, home = %record.home, "the announced key's name belongs to another key on this node");
             return Err(Reason::KeyExists.into());
         }
     }
-    let mut batch = register_name_batch(opened, record, &ctx.boot, now());
-    batch.log_entries.insert(0, decisions::received(ctx, opened, origin));
+    let mut batch = register_name_batch(verified, record, &ctx.boot, now());
+    batch.log_entries.insert(0, decisions::received(ctx, verified, origin));
     commit(ctx, batch).await?;
     Ok(ctx.hsm_keys.put(record.clone(), None))
 }
 
 /// Announces this node's active keys to reachable peers that have not acknowledged them since this start.
 pub async fn gossip_names(ctx: &Arc<KeyContext>) {
-    let own = ctx.hsm_keys.all().into_iter().filter(|held| held.record.home == *ctx.name());
-    let unacknowledged = |held: &HsmKeyEntry| {
-        held.certificate.is_some()
-            && reachable(ctx).any(|peer| !ctx.hsm_keys.has_acknowledged(&held.record.name, &peer))
+    let home_keys = ctx.hsm_keys.all().into_iter().filter(|entry| entry.record.home == *ctx.name());
+    let unacknowledged = |entry: &HsmKeyEntry| {
+        entry.certificate.is_some()
+            && reachable(ctx).any(|peer| !ctx.hsm_keys.has_acknowledged(&entry.record.name, &peer))
     };
-    for held in own.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
-        announce(ctx, &held).await;
+    for entry in home_keys.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
+        announce(ctx, &entry).await;
     }
 }
 
 /// Announces one active key to the reachable peers that have not acknowledged it.
-pub async fn announce(ctx: &Arc<KeyContext>, held: &HsmKeyEntry) {
-    let (Some(certificate), name) = (&held.certificate, &held.record.name) else { return };
-    let request = match stored_intent(ctx, held) {
-        Ok(intent) => request(&intent, &home_first(ctx, held, certificate)),
+pub async fn announce(ctx: &Arc<KeyContext>, entry: &HsmKeyEntry) {
+    let (Some(certificate), name) = (&entry.certificate, &entry.record.name) else { return };
+    let request = match stored_intent(ctx, entry) {
+        Ok(intent) => request(&intent, &home_first(ctx, entry, certificate)),
         Err(refusal) => return tracing::error!(key = %name, %refusal, "the key cannot be announced"),
     };
     let unacknowledged: Vec<NodeName> =
@@ -135,19 +135,19 @@ fn reachable(ctx: &KeyContext) -> impl Iterator<Item = NodeName> {
 }
 
 /// Returns the quorum certificate's signed messages with the home node's first, as an announcement requires.
-fn home_first(ctx: &KeyContext, held: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
+fn home_first(ctx: &KeyContext, entry: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
     let by_home = |statement: &SignedMessage| {
         ctx.bundle()
             .roster()
-            .verify_with_history(|then| HsmKeyRecord::verify(statement, then))
-            .is_ok_and(|(by, _)| by == held.record.home)
+            .verify_with_history(|past_roster| HsmKeyRecord::verify(statement, past_roster))
+            .is_ok_and(|(by, _)| by == entry.record.home)
     };
     let (mut statements, others): (Vec<_>, Vec<_>) = certificate.signed_records.iter().cloned().partition(by_home);
     statements.extend(others);
     statements
 }
 
-fn stored_intent(ctx: &KeyContext, held: &HsmKeyEntry) -> Result<Envelope, Refusal> {
-    let row = ctx.store.hsm_key(&held.record.name)?.ok_or(Reason::Tampered)?;
+fn stored_intent(ctx: &KeyContext, entry: &HsmKeyEntry) -> Result<Envelope, Refusal> {
+    let row = ctx.store.hsm_key(&entry.record.name)?.ok_or(Reason::Tampered)?;
     Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered.into())
 }

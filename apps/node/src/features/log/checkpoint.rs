@@ -66,7 +66,7 @@ async fn advance(last: &mut CheckpointState, ctx: &LogContext) -> Result<(u64, S
     {
         return Ok((*signed, note.clone()));
     }
-    let checkpoint = Checkpoint::of(&ctx.boot.cluster, ctx.name(), &last.frontier);
+    let checkpoint = Checkpoint::from_frontier(&ctx.boot.cluster, ctx.name(), &last.frontier);
     let signature = ctx.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::from_hsm_error(&e))?;
     let note = checkpoint.with_signature(&checkpoint.origin, &ctx.hsm.identity(), &signature);
     let write = Write::Checkpoint { size, note: note.clone(), frontier: last.frontier.to_bytes() };

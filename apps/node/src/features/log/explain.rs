@@ -44,10 +44,10 @@ pub fn explain(
     ctx: &LogContext,
     row: &RequestRow,
     is_pending: bool,
-    visibility: DetailLevel,
+    detail_level: DetailLevel,
 ) -> Result<v1::ExplainResponse, Refusal> {
     let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
-    let RequestHistory { decisions, approvals, last } = request_history(ctx, tenant, request, row, visibility)?;
+    let RequestHistory { decisions, approvals, last } = request_history(ctx, tenant, request, row, detail_level)?;
     let evaluation = last.and_then(|(intent, digest, bundle, time)| {
         let (bundle, time) = if is_pending { (ctx.bundle(), now()) } else { (bundle_of(ctx, bundle)?, time) };
         let envelopes: Vec<_> = approvals.iter().map(|logged_approval| logged_approval.envelope.clone()).collect();
@@ -69,14 +69,14 @@ fn request_history(
     tenant: &Tenant,
     request: RequestId,
     row: &RequestRow,
-    visibility: DetailLevel,
+    detail_level: DetailLevel,
 ) -> Result<RequestHistory, Refusal> {
     let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
     let mut request_history = RequestHistory { decisions: Vec::new(), approvals: Vec::new(), last: None };
     scan_requests(ctx, first, history::size(ctx)?, |entry| {
         let more = entry.time <= last;
         if more && entry.tenant == *tenant && entry.request == request {
-            request_history.add(ctx, entry, visibility);
+            request_history.add(ctx, entry, detail_level);
         }
         Ok(more)
     })?;
@@ -84,7 +84,7 @@ fn request_history(
 }
 
 impl RequestHistory {
-    fn add(&mut self, ctx: &LogContext, entry: RequestEntry, visibility: DetailLevel) {
+    fn add(&mut self, ctx: &LogContext, entry: RequestEntry, detail_level: DetailLevel) {
         let RequestEntry { index, time, event, .. } = entry;
         match event {
             RequestEvent::Approval(signed) => {
@@ -92,7 +92,7 @@ impl RequestHistory {
                 self.approvals.push(LoggedApproval { index, time, approval, envelope });
             }
             RequestEvent::Decided(logged) => {
-                self.decisions.push(self.decision_to_proto(ctx, index, time, &logged, visibility));
+                self.decisions.push(self.decision_to_proto(ctx, index, time, &logged, detail_level));
                 if let Some(intent) = logged.intent {
                     self.last = Some((intent, logged.digest, logged.bundle, time));
                 }
@@ -107,7 +107,7 @@ impl RequestHistory {
         index: u64,
         time: UnixMillis,
         logged: &LoggedDecision,
-        visibility: DetailLevel,
+        detail_level: DetailLevel,
     ) -> v1::Decided {
         let (verdict, reason, rule, condition) = match logged.verdict.clone() {
             Verdict::Permitted { rule } => ("permit", String::new(), rule, String::new()),
@@ -127,7 +127,7 @@ impl RequestHistory {
             summary: logged.summary.clone(),
             ..v1::Decided::default()
         };
-        if visibility == DetailLevel::Rules {
+        if detail_level == DetailLevel::Rules {
             (out.rule, out.condition) = (rule, condition);
             let bundle = bundle_of(ctx, logged.bundle);
             let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
@@ -138,7 +138,7 @@ impl RequestHistory {
             });
             let buckets = reevaluated.as_ref().map(|(evaluation, _)| evaluation.buckets.as_slice()).unwrap_or_default();
             out.limits = buckets_out(bundle.as_deref(), buckets, &logged.limits);
-            out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, visibility));
+            out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, detail_level));
             let is_large = logged.intent.as_ref().is_some_and(|intent| intent.detached.is_some());
             if let Some(reevaluated) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
                 // The first decision already lists each transfer.

@@ -120,7 +120,7 @@ fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Opti
             (tenant, request_id, RequestEvent::Decided(Box::new(logged)))
         }
         EventBody::ApproverDecided { approval: envelope } => {
-            let approval = Approval::read_checked(&envelope).ok()?;
+            let approval = Approval::read_unverified(&envelope).ok()?;
             (approval.tenant.clone(), approval.request_id, RequestEvent::Approval(Box::new((approval, envelope))))
         }
         EventBody::Completed { tenant, request_id, .. } => (tenant, request_id, RequestEvent::Completed),
@@ -130,9 +130,9 @@ fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Opti
     Some(RequestEntry { index, time, tenant, request, event: request_event })
 }
 
-/// Returns the rule under which this node permitted a completed request, or an empty string if no such decision was logged
-/// shortly before completion. The search goes back only by the maximum call duration, because a request that waited for
-/// approvers may be a day old.
+/// Returns the rule under which this node permitted a completed request, or an empty string if no such decision was
+/// logged shortly before completion. The search goes back only by the maximum call duration, because a request that
+/// waited for approvers may be a day old.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.

@@ -106,22 +106,24 @@ impl Replay<'_> {
     ) -> Option<v1::ReplayChange> {
         let RequestEvent::Decided(logged) = &entry.event else { return None };
         let original = timeline.outcome(logged);
-        let now = self.decide_under_draft(entry, logged, timeline, original.as_ref());
+        let draft_decision = self.decide_under_draft(entry, logged, timeline, original.as_ref());
         if !is_reported {
             return None;
         }
         self.counts.requests += 1;
-        let (Some(original), Some(now)) = (original, now) else {
+        let (Some(original), Some(draft_decision)) = (original, draft_decision) else {
             self.counts.skipped += 1;
             return None;
         };
-        // Rule names are not compared for denials. The log may name a near miss, whereas the replay names only `forbid` rules.
-        let same_rule = original.verdict == "deny" || original.rule.is_empty() || original.rule == now.outcome.rule;
-        if original.label() == now.outcome.label() && same_rule {
+        // Rule names are not compared for denials. The log may name a near miss, whereas the replay names only `forbid`
+        // rules.
+        let same_rule =
+            original.verdict == "deny" || original.rule.is_empty() || original.rule == draft_decision.outcome.rule;
+        if original.label() == draft_decision.outcome.label() && same_rule {
             self.counts.unchanged += 1;
             return None;
         }
-        match now.outcome.permissiveness().cmp(&original.permissiveness()) {
+        match draft_decision.outcome.permissiveness().cmp(&original.permissiveness()) {
             std::cmp::Ordering::Less => self.counts.tightened += 1,
             std::cmp::Ordering::Greater => self.counts.loosened += 1,
             std::cmp::Ordering::Equal => self.counts.otherwise += 1,
@@ -133,10 +135,10 @@ impl Replay<'_> {
             summary: logged.summary.clone(),
             was: original.label(),
             was_rule: original.rule,
-            now: now.outcome.label(),
-            now_rule: now.outcome.rule,
-            limits: now.exhausted,
-            missing: now.missing,
+            now: draft_decision.outcome.label(),
+            now_rule: draft_decision.outcome.rule,
+            limits: draft_decision.exhausted,
+            missing: draft_decision.missing,
         })
     }
 

@@ -69,8 +69,9 @@ impl JoinedSession {
         }
         check_no_competing_change(ctx, &permit).await?;
         let lock = lock(ctx, key).await?;
-        // Refuse an epoch number that this node has already reached or voted for, even if it only deals now. The voters may not detect the conflict, because a replacement machine has no record of earlier votes.
-        if Report::own(&*ctx.store, key, None)?.last >= proposal.epoch.0 {
+        // Refuse an epoch number that this node has already reached or voted for, even if it only deals now. The voters
+        // may not detect the conflict, because a replacement machine has no record of earlier votes.
+        if Report::from_store(&*ctx.store, key, None)?.highest_epoch >= proposal.epoch.0 {
             return Err(Reason::KeyChanging.into());
         }
         let slot = ctx.sign.sessions().open(session, &members)?;
@@ -109,12 +110,12 @@ pub(super) async fn lock(ctx: &ReshareContext, key: &KeyName) -> Result<OwnedMut
 /// changes would be certified, and the later would undo the earlier. Any two quorums share a node that makes this
 /// check.
 async fn check_no_competing_change(ctx: &Arc<ReshareContext>, permit: &Permit) -> Result<(), Refusal> {
-    let (from, own) = (permit.operation().from(), permit.intent().request_id);
+    let (from, own_request) = (permit.operation().from(), permit.intent().request_id);
     let rival = ctx
         .shares
         .epochs()
         .last_vote(&from.name, HOLD_MAX)
-        .filter(|rival| rival.request != own && rival.from == from.epoch);
+        .filter(|rival| rival.request != own_request && rival.from == from.epoch);
     let Some(VotedChange { request, leader, .. }) = rival else { return Ok(()) };
     let is_in_progress = if leader == *ctx.name() {
         ctx.shares.epochs().is_leading(&from.name, request)
@@ -135,11 +136,11 @@ async fn admit_forwarded(
     let forwarded = forwarded.unwrap_or_default();
     bundle::leader_bundle::check(&ctx.bundles, leader, &forwarded.bundle_digest).await?;
     let (mut request, _guard) = Request::from_leader(ctx, leader.clone(), forwarded.intent).await?;
-    request.opened = request.opened.with_approvals(wire::envelopes_in(forwarded.approvals));
-    let intent = request.opened.intent();
+    request.verified = request.verified.with_approvals(wire::envelopes_in(forwarded.approvals));
+    let intent = request.verified.intent();
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
     let _action_lock = Change::prepare(ctx, intent).await;
-    pipeline::join(ctx, &request, |ctx, opened, _| admit(ctx, opened, false)).await.map(Arc::new)
+    pipeline::join(ctx, &request, |ctx, verified, _| admit(ctx, verified, false)).await.map(Arc::new)
 }
 
 /// Joins a session that another node leads.
@@ -164,14 +165,14 @@ pub async fn on_proposal(
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn on_record(
+pub async fn on_vote_request(
     ctx: Arc<ReshareContext>,
     leader: NodeName,
     request: v1::ProposeEpochRequest,
 ) -> Result<v1::ProposeEpochResponse, Refusal> {
     let permit = admit_forwarded(&ctx, &leader, request.order).await?;
     let record = KeyRecord::from_bytes(&request.record).map_err(|_| Refusal::malformed("record"))?;
-    let SignedEpochVote { vote, holder } = assent(&ctx, &leader, &permit, &record).await?;
+    let SignedEpochVote { vote, holder } = vote_for_epoch(&ctx, &leader, &permit, &record).await?;
     Ok(v1::ProposeEpochResponse {
         vote: Some(wire::signed_message_out(&vote)),
         holder: holder.as_ref().map(wire::signed_message_out),
@@ -180,16 +181,16 @@ pub async fn on_record(
 
 /// Votes for the new epoch. A holder first decrypts its stored new share with the HSM, because the old share will be
 /// erased on the strength of this vote.
-pub(super) async fn assent(
+pub(super) async fn vote_for_epoch(
     ctx: &Arc<ReshareContext>,
     leader: &NodeName,
     permit: &Permit,
     record: &KeyRecord,
 ) -> Result<SignedEpochVote, Refusal> {
-    let (assent, batch) = permit.sign_vote(record, &ctx.boot, now())?;
+    let (signed_vote, batch) = permit.sign_vote(record, &ctx.boot, now())?;
     let _lock = lock(ctx, &record.name).await?;
     check_no_competing_change(ctx, permit).await?;
-    if assent.holder.is_some() {
+    if signed_vote.holder.is_some() {
         ctx.keys.unseal(record, ctx.name(), &*ctx.store, &*ctx.hsm).await?;
     }
     commit(ctx, batch).await?;
@@ -197,7 +198,7 @@ pub(super) async fn assent(
     ctx.shares
         .epochs()
         .record_vote(&record.name, VotedChange { request, from, to: record.epoch, leader: leader.clone() });
-    Ok(assent)
+    Ok(signed_vote)
 }
 
 /// Switches to a certified epoch, and erases the old share.
@@ -215,7 +216,7 @@ pub async fn on_certificate(
     epochs::switch(&ctx.shares, certified).await?;
     cleanup::erase_old(&ctx.shares, &key).await?;
     let rows = ctx.store.key_epochs(&key)?;
-    let has_another =
+    let has_later_share =
         rows.iter().any(|row| matches!(&row.state, EpochState::Voted { sealed_share } if !sealed_share.is_empty()));
-    if has_another { Err(Reason::KeyChanging.into()) } else { Ok(v1::AnnounceEpochResponse {}) }
+    if has_later_share { Err(Reason::KeyChanging.into()) } else { Ok(v1::AnnounceEpochResponse {}) }
 }

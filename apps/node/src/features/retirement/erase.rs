@@ -40,18 +40,19 @@ pub async fn maintain(ctx: Arc<RetirementContext>) {
 /// `FROZEN`, `HSM`, `STORAGE`; `KEY_EXISTS` when the name belongs to a different key on this node; `KEY_NOT_FOUND`
 /// while no node supplies the key's record.
 pub async fn erase(ctx: &RetirementContext, key: &KeyName) -> Result<(), Refusal> {
-    let due = || ctx.retirements.get(key).filter(|retired| retired.state == RetirementState::Destroying);
-    if due().is_none() {
+    let pending_destruction =
+        || ctx.retirements.get(key).filter(|retired| retired.state == RetirementState::Destroying);
+    if pending_destruction().is_none() {
         return Ok(());
     }
     let _erasing = ctx.erase_lock.lock().await;
-    let Some(retired) = due() else { return Ok(()) };
+    let Some(retired) = pending_destruction() else { return Ok(()) };
     // Verify the quorum certificate again. It may come from disk, and editing a row must not be enough to destroy a
     // key.
     let vote = ctx
         .bundle()
         .roster()
-        .verify_with_history(|then| retired.certificate.verify(then))
+        .verify_with_history(|past_roster| retired.certificate.verify(past_roster))
         .map_err(|_| Reason::Tampered)?;
     let record = match own_record(ctx, &vote)? {
         Some(record) => record,
@@ -90,7 +91,7 @@ async fn destroy_in_hsm(ctx: &RetirementContext, record: &[u8]) -> Result<(), Re
     let outcome = match (KeyRecord::from_bytes(record), HsmKeyRecord::from_bytes(record)) {
         // Without its sealing key, the share cannot be decrypted from any copy of the database.
         (Ok(key), _) if key.participants.contains(ctx.name()) => {
-            ctx.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await
+            ctx.hsm.destroy_sealing_key(SealingKeyId::derive(&key.name, key.epoch, &key.request_id)).await
         }
         (_, Ok(key)) if key.home == *ctx.name() => {
             ctx.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await

@@ -26,9 +26,9 @@ const PAGE_SIZE: usize = 8;
 /// # Errors
 /// `PROTOCOL_VIOLATION`; as [`own_record`].
 pub async fn receive(ctx: &Arc<RetirementContext>, certificate: RetirementCertificate) -> Result<KeyName, Refusal> {
-    let claimed = certificate.claimed().map_err(|_| violation())?;
-    if is_known(ctx, &claimed) {
-        return Ok(claimed.key);
+    let unverified = certificate.unverified_vote().map_err(|_| violation())?;
+    if is_known(ctx, &unverified) {
+        return Ok(unverified.key);
     }
     let vote = certificate.verify(ctx.bundle().roster()).map_err(|_| violation())?;
     store(ctx, vote, certificate).await
@@ -40,7 +40,7 @@ pub async fn receive_listed(
     peer: &NodeName,
     certificate: RetirementCertificate,
 ) -> Result<(), Refusal> {
-    if is_known(ctx, &certificate.claimed().map_err(|_| violation())?) {
+    if is_known(ctx, &certificate.unverified_vote().map_err(|_| violation())?) {
         return Ok(());
     }
     let verified = ctx.vouchers.verify(ctx.bundle().roster(), peer, &certificate.votes, |r| certificate.verify(r));
@@ -49,7 +49,9 @@ pub async fn receive_listed(
 }
 
 fn is_known(ctx: &RetirementContext, vote: &RetirementVote) -> bool {
-    ctx.retirements.get(&vote.key).is_some_and(|e| e.vote.record == vote.record && e.state >= vote.stage.certified())
+    ctx.retirements
+        .get(&vote.key)
+        .is_some_and(|e| e.vote.record == vote.record && e.state >= vote.stage.state_once_certified())
 }
 
 async fn store(
@@ -74,10 +76,10 @@ async fn store(
     }
     let entries = vec![ctx.log_entry(EventBody::RetirementCertified { certificate: certificate.clone() })];
     commit(ctx, WriteBatch { writes, log_entries: entries }).await?;
-    tracing::warn!(%key, state = retirement.certified().as_str(), "a key's retirement or destruction was certified");
+    tracing::warn!(%key, state = retirement.state_once_certified().as_str(), "a key's retirement or destruction was certified");
     ctx.freezes.record_retirement(key.clone());
     ctx.keys.drop_share(&key);
-    ctx.retirements.put(RetiredKey { state: retirement.certified(), vote, certificate });
+    ctx.retirements.put(RetiredKey { state: retirement.state_once_certified(), vote, certificate });
     Ok(key)
 }
 
@@ -120,7 +122,7 @@ async fn fetch(ctx: &Arc<RetirementContext>, peer: &NodeName) -> Result<(), Refu
         let page = ctx.peers.call(peer, |mut p| async move { p.fetch_key_ends(request).await }).await?.certificates;
         let is_last = page.len() < PAGE_SIZE;
         for certificate in page.into_iter().map(certificate_in) {
-            let key = certificate.claimed().map_err(|_| violation())?.key.to_string();
+            let key = certificate.unverified_vote().map_err(|_| violation())?.key.to_string();
             if let Err(refusal) = receive_listed(ctx, peer, certificate).await
                 && refusal.reason != Reason::KeyExists
             {

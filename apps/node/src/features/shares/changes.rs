@@ -78,16 +78,16 @@ impl Epochs {
     }
 
     /// Schedules follow-up work on a key after a delay. The epoch, if any, is one that a peer reports having.
-    pub fn schedule(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
+    pub fn schedule(&self, key: &KeyName, after: Duration, reported_epoch: Option<Epoch>) {
         let at = Instant::now() + after;
         let mut due = self.due.lock();
-        let entry = due.entry(key.clone()).or_insert((at, claimed));
-        *entry = (entry.0.min(at), entry.1.max(claimed));
+        let entry = due.entry(key.clone()).or_insert((at, reported_epoch));
+        *entry = (entry.0.min(at), entry.1.max(reported_epoch));
     }
 
     /// Removes and returns the keys that are due.
     pub fn take_due(&self) -> Vec<(KeyName, Option<Epoch>)> {
         let (mut due, now) = (self.due.lock(), Instant::now());
-        due.extract_if(.., |_, (at, _)| *at <= now).map(|(key, (_, claimed))| (key, claimed)).collect()
+        due.extract_if(.., |_, (at, _)| *at <= now).map(|(key, (_, reported_epoch))| (key, reported_epoch)).collect()
     }
 }

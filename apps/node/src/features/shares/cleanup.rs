@@ -16,12 +16,13 @@ use tally_ports::hsm::{HsmError, SealingKeyId};
 use tally_ports::store::{EpochRow, EpochState, EpochWrite, UNTIL_COPIED, Write, WriteBatch};
 use tokio::task::JoinHandle;
 
-/// How often the node looks for keys with outstanding work. It is short because, until a reshared key's used request IDs are copied from its former holders, each signature takes one more round trip.
+/// How often the node looks for keys with outstanding work. It is short because, until a reshared key's used request
+/// IDs are copied from its former holders, each signature takes one more round trip.
 const TICK: Duration = Duration::from_millis(250);
 
 /// Runs until the runtime ends.
 pub async fn maintain(ctx: Arc<SharesContext>) {
-    ctx.keys.all().iter().for_each(|held| ctx.epochs.schedule(&held.record.name, Duration::ZERO, None));
+    ctx.keys.all().iter().for_each(|entry| ctx.epochs.schedule(&entry.record.name, Duration::ZERO, None));
     let mut copying = None;
     loop {
         for (key, reported_epoch) in ctx.epochs.take_due() {
@@ -46,7 +47,7 @@ async fn process_key(
     reported_epoch: Option<Epoch>,
     copying: &mut Option<JoinHandle<()>>,
 ) -> Result<bool, Refusal> {
-    let is_behind = || ctx.keys.get(key).map(|held| held.record.epoch) < reported_epoch;
+    let is_behind = || ctx.keys.get(key).map(|entry| entry.record.epoch) < reported_epoch;
     if is_behind() {
         epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
     }
@@ -59,7 +60,7 @@ async fn process_key(
                     // A restored node may have lost its vote for this share, so check with a quorum before discarding
                     // it.
                     let peers_in_sync = epochs::catch_up(ctx, ctx.peers.by_reachability(), key).await;
-                    if peers_in_sync + 1 >= Quorum::of(ctx.bundle().roster()).votes() {
+                    if peers_in_sync + 1 >= Quorum::for_roster(ctx.bundle().roster()).votes() {
                         commit(ctx, epoch_batch(record, EpochWrite::Discard, Vec::new())).await?;
                     }
                 }
@@ -89,7 +90,7 @@ pub async fn erase_old(ctx: &SharesContext, key: &KeyName) -> Result<(), Refusal
     }
     let _lock = ctx.epochs.key_lock(key).lock_owned().await;
     for EpochRow { record, state } in ctx.store.key_epochs(key)?.into_iter().filter(is_old) {
-        match ctx.hsm.destroy_sealing_key(SealingKeyId::of(key, record.epoch, &record.request_id)).await {
+        match ctx.hsm.destroy_sealing_key(SealingKeyId::derive(key, record.epoch, &record.request_id)).await {
             Ok(()) | Err(HsmError::KeyNotFound { .. }) => {}
             Err(error) => return Err(reply::from_hsm_error(&error)),
         }

@@ -28,12 +28,12 @@ pub fn report(ctx: &SharesContext, request: &v1::FetchEpochRequest) -> Result<v1
     // Check this before reading the store. A leader that has finished has switched, so the report then includes the
     // quorum certificate.
     let leads = request.is_some_and(|request| ctx.epochs.is_leading(&key, request));
-    let own = Report::own(&*ctx.store, &key, request)?;
+    let own_report = Report::from_store(&*ctx.store, &key, request)?;
     Ok(v1::FetchEpochResponse {
-        certificate: own.certificate.map(|certificate| certificate.encode_to_vec()).unwrap_or_default(),
-        last: own.last,
-        prepared: own.prepared.map(|record| record.to_bytes()).unwrap_or_default(),
-        has_share: own.has_share,
+        certificate: own_report.certificate.map(|certificate| certificate.encode_to_vec()).unwrap_or_default(),
+        last: own_report.highest_epoch,
+        prepared: own_report.prepared.map(|record| record.to_bytes()).unwrap_or_default(),
+        has_share: own_report.has_share,
         leads,
     })
 }
@@ -56,7 +56,13 @@ pub async fn reports(
         let prepared = KeyRecord::from_bytes(&response.prepared).ok();
         Some((
             peer,
-            Report { certificate, last: response.last, prepared, has_share: response.has_share, leads: response.leads },
+            Report {
+                certificate,
+                highest_epoch: response.last,
+                prepared,
+                has_share: response.has_share,
+                leads: response.leads,
+            },
         ))
     });
     join_all(calls).await.into_iter().flatten().collect()
@@ -79,22 +85,22 @@ pub async fn catch_up_from(ctx: &Arc<SharesContext>, reports: &Reports, key: &Ke
     if let Err(refusal) = switching.await {
         tracing::warn!(%key, %refusal, "cannot switch to the key's new shares");
     }
-    let own = ctx.keys.get(key).map_or(0, |held| held.record.epoch.0);
-    reports.values().filter(|report| report.last <= own).count()
+    let own_epoch = ctx.keys.get(key).map_or(0, |entry| entry.record.epoch.0);
+    reports.values().filter(|report| report.highest_epoch <= own_epoch).count()
 }
 
 /// Checks that a leader signs in this node's active epoch. If the leader is ahead, this node catches up first.
 ///
 /// # Errors
 /// `STALE_EPOCH`.
-pub async fn check_same(
+pub async fn check_same_epoch(
     ctx: &Arc<SharesContext>,
     leader: &NodeName,
     key: &KeyName,
     leader_epoch: Epoch,
 ) -> Result<(), Refusal> {
     check_not_behind(ctx, leader, key, leader_epoch).await?;
-    ctx.keys.get(key).map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
+    ctx.keys.get(key).map_or(Ok(()), |entry| check_epoch(&entry.record, leader_epoch))
 }
 
 /// Checks that this node's epoch is not behind the leader's, catching up first if necessary.
@@ -107,14 +113,15 @@ pub async fn check_not_behind(
     key: &KeyName,
     leader_epoch: Epoch,
 ) -> Result<(), Refusal> {
-    let behind = || ctx.keys.get(key).filter(|held| held.record.epoch < leader_epoch);
-    if behind().is_some() {
+    let outdated_entry = || ctx.keys.get(key).filter(|entry| entry.record.epoch < leader_epoch);
+    if outdated_entry().is_some() {
         catch_up(ctx, vec![leader.clone()], key).await;
     }
-    behind().map_or(Ok(()), |held| check_epoch(&held.record, leader_epoch))
+    outdated_entry().map_or(Ok(()), |entry| check_epoch(&entry.record, leader_epoch))
 }
 
-/// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Otherwise, a node that only votes does not need the latest epoch.
+/// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Otherwise, a
+/// node that only votes does not need the latest epoch.
 pub async fn catch_up_if_signers_differ(
     ctx: &Arc<SharesContext>,
     leader: &NodeName,
@@ -125,7 +132,7 @@ pub async fn catch_up_if_signers_differ(
         signers.len() == usize::from(record.threshold.t())
             && signers.iter().all(|signer| record.party(signer).is_some())
     };
-    if ctx.keys.get(key).is_some_and(|held| !is_valid_set(&held.record)) {
+    if ctx.keys.get(key).is_some_and(|entry| !is_valid_set(&entry.record)) {
         catch_up(ctx, vec![leader.clone()], key).await;
     }
 }

@@ -9,8 +9,8 @@ fn subject(key: Option<&KeyName>, node: &NodeName) -> String {
     format!("repair {} {node}", key.map_or("*", KeyName::as_str))
 }
 
-/// Allows this node to contribute its share to a repair of `node`'s share of one key, or of every key. Returns a message for the
-/// operator.
+/// Allows this node to contribute its share to a repair of `node`'s share of one key, or of every key. Returns a
+/// message for the operator.
 ///
 /// # Errors
 /// A message for the operator.

@@ -84,9 +84,9 @@ pub(super) async fn copy(ctx: Arc<SharesContext>, former: KeyRecord) {
     let holders = former.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
     let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&ctx, holder, &former)).collect();
     // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
-    let new =
+    let replacement_count =
         former.participants.iter().filter(|holder| quorum::sync_sources(bundle.roster(), holder).is_some()).count();
-    let needed = (former.blocking_set() + new).min(copies.len());
+    let needed = (former.blocking_set_size() + replacement_count).min(copies.len());
     let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
     if done == needed
         && commit(&ctx, epoch_batch(former.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new())).await.is_ok()
@@ -135,7 +135,7 @@ fn write_for(
     }
     match ctx.store.request(tenant, &request)?.map(|row| row.state) {
         None if !is_synced => {
-            return Ok(Some(Write::ReserveId(reservation_in(id, former).ok_or(Reason::ProtocolViolation)?)));
+            return Ok(Some(Write::ReserveId(reserve_id_in(id, former).ok_or(Reason::ProtocolViolation)?)));
         }
         None => {}
         // Another intent may replace this row, now or after its next denial, and the ID would then look unused. A row
@@ -143,12 +143,12 @@ fn write_for(
         Some(RequestState::Refused(reason)) if reason != Reason::ApprovalsRequired.as_str() => {}
         Some(_) => return Ok(None),
     }
-    let bound = InheritedRequest::new(tenant.clone(), request, Digest([0; 32]));
-    let bound = InheritedRequest { intent: Digest::from_slice(&id.intent_digest), ..bound };
-    Ok(Some(Write::StateSync(StateSyncWrite::Request(bound))))
+    let inherited = InheritedRequest::new(tenant.clone(), request, Digest([0; 32]));
+    let inherited = InheritedRequest { intent: Digest::from_slice(&id.intent_digest), ..inherited };
+    Ok(Some(Write::StateSync(StateSyncWrite::Request(inherited))))
 }
 
-fn reservation_in(id: &v1::TakenId, key: &KeyRecord) -> Option<ReserveId> {
+fn reserve_id_in(id: &v1::TakenId, key: &KeyRecord) -> Option<ReserveId> {
     Some(ReserveId {
         tenant: key.tenant.clone(),
         request: RequestId::from_slice(&id.request_id)?,

@@ -19,37 +19,37 @@ type GroupKey = (KeyHealth, u8, Vec<[String; 3]>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyHealth {
     /// Fewer share-holders can sign than are needed.
-    None,
+    BelowThreshold,
     /// Exactly the threshold number of holders can sign, and the others cannot.
-    Last,
+    AtThreshold,
     /// More than needed can sign, but not all.
-    Spare,
+    AboveThreshold,
     /// All share-holders can sign.
     All,
 }
 
 impl KeyHealth {
     /// All values, the worst first.
-    pub const ALL: [Self; 4] = [Self::None, Self::Last, Self::Spare, Self::All];
+    pub const ALL: [Self; 4] = [Self::BelowThreshold, Self::AtThreshold, Self::AboveThreshold, Self::All];
 
     /// The value of a metric's label.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::None => "none",
-            Self::Last => "last",
-            Self::Spare => "spare",
+            Self::BelowThreshold => "none",
+            Self::AtThreshold => "last",
+            Self::AboveThreshold => "spare",
             Self::All => "all",
         }
     }
 
-    fn of(t: u8, signers: &[v1::KeySigner]) -> Self {
+    fn from_signers(t: u8, signers: &[v1::KeySigner]) -> Self {
         let lost = |signer: &v1::KeySigner| ShareState::parse(&signer.share).is_some_and(ShareState::is_lost);
         let available = signers.iter().filter(|signer| signer.barred.is_empty() && !lost(signer)).count();
         match available.cmp(&usize::from(t)) {
             _ if available == signers.len() => Self::All,
-            std::cmp::Ordering::Less => Self::None,
-            std::cmp::Ordering::Equal => Self::Last,
-            std::cmp::Ordering::Greater => Self::Spare,
+            std::cmp::Ordering::Less => Self::BelowThreshold,
+            std::cmp::Ordering::Equal => Self::AtThreshold,
+            std::cmp::Ordering::Greater => Self::AboveThreshold,
         }
     }
 }
@@ -97,7 +97,7 @@ pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) ->
     let mut groups: BTreeMap<GroupKey, Vec<KeyName>> = BTreeMap::new();
     for entry in active(ctx).filter(|entry| is_visible(&entry.record.tenant)) {
         let (t, signers) = (entry.record.threshold.t(), signers(ctx, &entry));
-        let health = KeyHealth::of(t, &signers);
+        let health = KeyHealth::from_signers(t, &signers);
         let signers = signers.into_iter().map(|signer| [signer.node, signer.share, signer.barred]).collect();
         groups.entry((health, t, signers)).or_default().push(entry.record.name.clone());
     }
@@ -117,7 +117,7 @@ pub fn count_by_health(ctx: &SharesContext) -> (BTreeMap<KeyHealth, usize>, BTre
     let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
     for entry in active(ctx) {
         let signers = signers(ctx, &entry);
-        *keys.entry(KeyHealth::of(entry.record.threshold.t(), &signers)).or_default() += 1;
+        *keys.entry(KeyHealth::from_signers(entry.record.threshold.t(), &signers)).or_default() += 1;
         for signer in signers {
             let is_lost = ShareState::parse(&signer.share).is_some_and(ShareState::is_lost);
             *lost.entry(signer.node).or_default() += usize::from(is_lost);
@@ -136,18 +136,18 @@ mod tests {
             share: (*share).into(),
             barred: (*barred).into(),
         };
-        KeyHealth::of(t, &signers.iter().map(signer).collect::<Vec<_>>())
+        KeyHealth::from_signers(t, &signers.iter().map(signer).collect::<Vec<_>>())
     }
 
     #[test]
     fn key_health_counts_usable_signers_and_unknown_shares_are_not_treated_as_lost() {
         let (good, lost) = (("opens", ""), ("unsealable", ""));
         assert_eq!(health(2, &[good, good, ("", "")]), KeyHealth::All);
-        assert_eq!(health(2, &[good, good, lost]), KeyHealth::Last);
-        assert_eq!(health(2, &[good, ("opens", "away"), ("missing", "")]), KeyHealth::None);
-        assert_eq!(health(3, &[good, good, good, good, ("", "banned")]), KeyHealth::Spare);
+        assert_eq!(health(2, &[good, good, lost]), KeyHealth::AtThreshold);
+        assert_eq!(health(2, &[good, ("opens", "away"), ("missing", "")]), KeyHealth::BelowThreshold);
+        assert_eq!(health(3, &[good, good, good, good, ("", "banned")]), KeyHealth::AboveThreshold);
         // An n-of-n key has no spare holder by design.
         assert_eq!(health(2, &[good, good]), KeyHealth::All);
-        assert_eq!(health(2, &[good, lost]), KeyHealth::None);
+        assert_eq!(health(2, &[good, lost]), KeyHealth::BelowThreshold);
     }
 }

@@ -55,8 +55,8 @@ impl Shares {
         peers.get(peer)?.shares.get(key).copied().flatten()
     }
 
-    /// Returns whether a peer's list must be fetched, given the version that it announces. Older software versions have no list
-    /// and send 0.
+    /// Returns whether a peer's list must be fetched, given the version that it announces. Older software versions have
+    /// no list and send 0.
     pub fn needs_fetch(&self, peer: &NodeName, list_version: u64) -> bool {
         let mut peers = self.peers.lock();
         if list_version == 0 {

@@ -19,7 +19,8 @@ use tally_ports::store::PendingApprovalRow;
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
 
-/// Maintains requests that wait for approvals: ends expired ones, restarts approval after a bundle change, and signs approved ones.
+/// Maintains requests that wait for approvals: ends expired ones, restarts approval after a bundle change, and signs
+/// approved ones.
 pub async fn maintain_pending(ctx: &Arc<SignContext>) {
     let rows = match ctx.store.pending_approvals() {
         Ok(rows) => rows,
@@ -100,7 +101,7 @@ pub async fn lead_if_approved(ctx: &Arc<SignContext>, row: &PendingApprovalRow) 
 }
 
 fn is_home(ctx: &SignContext, decoded: &DecodedRequest) -> bool {
-    ctx.hsm_keys.get(&decoded.opened().intent().key).is_some_and(|held| held.record.home == *ctx.name())
+    ctx.hsm_keys.get(&decoded.verified().intent().key).is_some_and(|entry| entry.record.home == *ctx.name())
 }
 
 /// How long after the last approval this node leads the request; `None` if it cannot.
@@ -117,26 +118,27 @@ fn lead_delay(ctx: &SignContext, decoded: &DecodedRequest, owner: &NodeName) -> 
             if !holders.contains(me) {
                 return None;
             }
-            let owned = holders.contains(owner);
-            let after = holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
-            let rank = after.map_or(0, |at| at + usize::from(owned));
+            let owner_is_holder = holders.contains(owner);
+            let position_among_others =
+                holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
+            let rank = position_among_others.map_or(0, |at| at + usize::from(owner_is_holder));
             Some(timings().takeover.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
         }
     }
 }
 
 async fn lead(ctx: Arc<SignContext>, decoded: DecodedRequest, name: RequestName, owner: NodeName) {
-    let opened = decoded.opened().clone();
+    let verified = decoded.verified().clone();
     let origin =
-        if owner == *ctx.name() { Origin::Client(opened.intent().client.clone()) } else { Origin::Peer(owner) };
+        if owner == *ctx.name() { Origin::Client(verified.intent().client.clone()) } else { Origin::Peer(owner) };
     let span = tracing::info_span!("approved", request = %name.1);
-    let outcome = super::sign_verified(&ctx, opened, origin).instrument(span).await;
+    let outcome = super::sign_verified(&ctx, verified, origin).instrument(span).await;
     match outcome {
         Ok(_) => {
             ctx.approvals().end_leading(&name, None);
             tracing::info!(request = %name.1, "signed an approved request");
         }
-        Err(refusal) if ctx.approvals().end_leading(&name, Some(SigningFailure::of(&refusal, now()))) => {
+        Err(refusal) if ctx.approvals().end_leading(&name, Some(SigningFailure::from_refusal(&refusal, now()))) => {
             tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "cannot sign an approved request");
         }
         Err(_) => {}

@@ -52,7 +52,7 @@ impl Checks {
     ///
     /// # Errors
     /// `SIGNERS`.
-    pub fn allow(&self, key: &KeyName, epoch: Epoch, me: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
+    pub fn check_allowed(&self, key: &KeyName, epoch: Epoch, me: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
         if *self.stopping.borrow() {
             return Err(shutting_down());
         }
@@ -153,7 +153,7 @@ mod tests {
         let checks = Checks::default();
         checks.block(&key("hot"), Epoch(1), &node("b"), UnixMillis(0));
         let allows =
-            |key_name, epoch, peer| checks.allow(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
+            |key_name, epoch, peer| checks.check_allowed(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
         assert!(!allows("hot", 1, "b"));
         assert!(allows("hot", 2, "b") && allows("hot", 1, "c") && allows("cold", 1, "b"));
     }
@@ -165,7 +165,7 @@ mod tests {
         assert!(checks.wait_for_shutdown().now_or_never().is_none());
         assert_eq!(checks.stop(), 1);
         assert!(checks.wait_for_shutdown().now_or_never().is_some());
-        assert!(checks.open().is_err() && checks.allow(&key("hot"), Epoch(1), &node("a"), &node("b")).is_err());
+        assert!(checks.open().is_err() && checks.check_allowed(&key("hot"), Epoch(1), &node("a"), &node("b")).is_err());
         assert!(checks.all_closed().now_or_never().is_none());
         checks.close();
         assert!(checks.all_closed().now_or_never().is_some());

@@ -192,7 +192,7 @@ impl<M: SessionMachine> Driver<M> {
                     limits::request_votes(&self.ctx, &self.slot.outbox, voters, &request);
                 }
                 Action::Seal(request) => {
-                    let sealed = seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
+                    let sealed = back_up_and_seal(&self.ctx, *request).await.map_err(SessionError::Own)?;
                     actions.extend(self.machine.sealed(sealed, now()));
                 }
                 Action::Done(output) => return Ok(Next::Done(output)),
@@ -262,7 +262,7 @@ impl<M: SessionMachine> Driver<M> {
             Ok(locks) => locks,
             Err(error) => return Ok(Err(self.end(&error))),
         };
-        let (span, turn, is_light) = (tracing::Span::current(), QueuedBurst::new(), self.machine.is_cheap());
+        let (span, turn, runs_inline) = (tracing::Span::current(), QueuedBurst::new(), self.machine.is_cheap());
         let turn = move || {
             // The locks are released after `end` has put a ban in force.
             let (_locks, _entered) = (locks, span.entered());
@@ -292,7 +292,7 @@ impl<M: SessionMachine> Driver<M> {
                 Err(error) => Err(this.end(&error)),
             }
         };
-        if is_light {
+        if runs_inline {
             // Yield first, so that the turn's wait time still measures the node's load.
             tokio::task::yield_now().await;
             return Ok(turn());
@@ -308,11 +308,11 @@ impl<M: SessionMachine> Driver<M> {
         }
         failpoint::corrupt_if_set(stage, &mut bytes);
         let (ctx, session, from) = (self.ctx.clone(), self.slot.key, self.my_index);
-        let (report, key) = (self.slot.outbox.clone(), self.key.clone());
+        let (own_inbox, key) = (self.slot.outbox.clone(), self.key.clone());
         let work = async move {
             if deliver(&ctx, &key, &to, session, from, bytes).await.is_err() {
                 // The session may have ended meanwhile, and then needs no report.
-                let _ = mpsc::Sender::try_send(&report, Inbound::Unreachable(to));
+                let _ = mpsc::Sender::try_send(&own_inbox, Inbound::Unreachable(to));
             }
         };
         tokio::spawn(work.in_current_span());
@@ -378,7 +378,7 @@ pub async fn deliver(
     }
 }
 
-async fn seal(ctx: &Arc<SignContext>, request: SealRequest) -> Result<Vec<u8>, Refusal> {
+async fn back_up_and_seal(ctx: &Arc<SignContext>, request: SealRequest) -> Result<Vec<u8>, Refusal> {
     if ctx.backup.backups().target().is_some() {
         let bare = KeyShare::from_bytes(&request.share).map_err(|_| Reason::Bug)?.bare();
         backup::share(&ctx.backup, &request.record, &bare).await?;

@@ -80,7 +80,7 @@ impl Host for NodeHost {
     }
 
     fn key(&self, name: &KeyName) -> Option<KeyWithState> {
-        self.ctx.keys.get(name).map(|held| (held.record, held.state))
+        self.ctx.keys.get(name).map(|entry| (entry.record, entry.state))
     }
 
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal> {
@@ -92,11 +92,12 @@ impl Host for NodeHost {
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
-        // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that this computation's wait time still measures the node's load.
-        let turn = QueuedBurst::new();
+        // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that this
+        // computation's wait time still measures the node's load.
+        let burst = QueuedBurst::new();
         tokio::task::yield_now().await;
-        let (turn, done) = (turn.start(), catch_unwind(AssertUnwindSafe(work)));
-        self.ctx.load.record_cpu_burst(turn.finish());
+        let (burst, done) = (burst.start(), catch_unwind(AssertUnwindSafe(work)));
+        self.ctx.load.record_cpu_burst(burst.finish());
         done.map_err(|_| Reason::Bug.into())
     }
 
@@ -138,7 +139,7 @@ impl Host for NodeHost {
     }
 
     fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
-        self.ctx.checks.allow(&record.name, record.epoch, self.name(), peer)
+        self.ctx.checks.check_allowed(&record.name, record.epoch, self.name(), peer)
     }
 
     fn mark_check_pending(
@@ -150,8 +151,8 @@ impl Host for NodeHost {
         Ok(marked.mark.insert(CheckMarker::new(&self.ctx, record, peers)?).id())
     }
 
-    fn stored_result(&self, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
-        request::stored_result(&self.ctx, opened)
+    fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+        request::stored_result(&self.ctx, verified)
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
@@ -171,18 +172,26 @@ impl Host for NodeHost {
     }
 
     fn permit_batch(&self, permit: &Permit, origin: &Origin, mut extra_writes: Vec<Write>) -> WriteBatch {
-        let (ctx, opened) = (&self.ctx, permit.subject().verified());
+        let (ctx, verified) = (&self.ctx, permit.subject().verified());
         extra_writes.extend(limits::bucket_name_writes(ctx, permit));
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
-        decisions::permit_batch(ctx, opened, origin.clone(), permit.rule(), &self.summary(permit), extra_writes, usage)
+        decisions::permit_batch(
+            ctx,
+            verified,
+            origin.clone(),
+            permit.rule(),
+            &self.summary(permit),
+            extra_writes,
+            usage,
+        )
     }
 
     async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
         decisions::commit_permit(&self.ctx, permit.subject().verified(), origin.clone(), permit.rule(), batch).await
     }
 
-    async fn log_refusal(&self, opened: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
-        decisions::log_refusal(&self.ctx, opened, origin.clone(), refusal).await
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
+        decisions::log_refusal(&self.ctx, verified, origin.clone(), refusal).await
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {

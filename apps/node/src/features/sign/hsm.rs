@@ -21,15 +21,15 @@ use tally_signer::request::ClearedPermit;
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
 pub async fn sign(
     ctx: &Arc<SignContext>,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     origin: Origin,
-    held: HsmKeyEntry,
+    entry: HsmKeyEntry,
 ) -> Result<Vec<u8>, Refusal> {
-    let admit = |ctx: &SignContext, opened, _: Option<&[u8]>| {
-        let key = (&*held.record, held.state());
-        Ok((admit_hsm_sign(opened, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, SignInHsm))
+    let admit = |ctx: &SignContext, verified, _: Option<&[u8]>| {
+        let key = (&*entry.record, entry.state());
+        Ok((admit_hsm_sign(verified, key, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, SignInHsm))
     };
-    pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), opened, origin }, admit).await
+    pipeline::run(ctx, Request { ctx: ctx.pipeline.clone(), verified, origin }, admit).await
 }
 
 struct SignInHsm;
@@ -49,22 +49,22 @@ impl Work for SignInHsm {
     async fn work(
         self,
         ctx: &Arc<SignContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let Intent { tenant, request_id, key, .. } = started.intent();
-        if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
+        let Intent { tenant, request_id, key, .. } = cleared.intent();
+        if ctx.store.inherited_request((tenant, request_id))?.is_some_and(|inherited| inherited.completed) {
             let detail = "this node's previous machine has signed the request; fetch the result from another node";
             return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
         }
         let key = key.clone();
-        let subject = started.operation();
+        let subject = cleared.operation();
         let mut signatures = Vec::new();
         for job in subject.jobs().iter() {
             let signature = ctx.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
             signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
         }
-        let completed = started.complete(signatures).inspect_err(|_| {
+        let completed = cleared.complete(signatures).inspect_err(|_| {
             tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
         })?;
         running.record(completed.batch(&ctx.boot, now())).await?;

@@ -35,10 +35,10 @@ pub async fn propose_sign(
     let attempt = Attempt(request.attempt);
     member::check_attempt_number(attempt)?;
     let approvals = wire::envelopes_in(request.approvals);
-    let opened =
+    let verified =
         request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
-    tracing::Span::current().record("request", opened.intent().request_id.to_string());
-    epochs::check_same(&ctx.shares, &leader, &opened.intent().key, Epoch(request.epoch.max(1))).await?;
+    tracing::Span::current().record("request", verified.intent().request_id.to_string());
+    epochs::check_same_epoch(&ctx.shares, &leader, &verified.intent().key, Epoch(request.epoch.max(1))).await?;
     let proposal = Proposal {
         session: wire::session(&request.session)?,
         attempt,
@@ -48,7 +48,7 @@ pub async fn propose_sign(
         pooled: messages::presigned_in(ctx, &leader, &request.presignature, request.offer)?,
     };
     let mut response = v1::ProposeSignResponse::default();
-    match offload(ctx, opened.intent(), member::join(&NodeHost::new(ctx), leader, &opened, &proposal)).await? {
+    match offload(ctx, verified.intent(), member::join(&NodeHost::new(ctx), leader, &verified, &proposal)).await? {
         ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
         ProposalResponse::Signed(reply) => {
             (response.offer, response.partial) = (Some(messages::offer_out(ctx, &reply.offer)), reply.partial);
@@ -63,7 +63,7 @@ pub async fn propose_sign(
 /// Runs this node's side of a session.
 async fn participate(
     ctx: Arc<SignContext>,
-    JoinedSession { guards: held, inbox: slot, start, presigned }: JoinedSession<NodeHost>,
+    JoinedSession { guards: session_guards, inbox: slot, inputs: start, presigned }: JoinedSession<NodeHost>,
 ) {
     tracing::info!(attempt = start.attempt.0, "this node joins the signing session");
     let key = start.reserved.permit().subject().intent().key.clone();
@@ -71,7 +71,7 @@ async fn participate(
     if drive_signature(&ctx, slot, start, presigned).await.is_ok() {
         ctx.record_signature(&key, SigningRole::Participant);
     }
-    drop(held);
+    drop(session_guards);
 }
 
 /// Handles a request from a leader or a home node for this node's vote on a limit reservation.
@@ -85,18 +85,18 @@ pub async fn vote(
 ) -> Result<v1::VoteResponse, Refusal> {
     ctx.check_same_bundle(&leader, &request.bundle_digest)?;
     let approvals = wire::envelopes_in(request.approvals);
-    let opened =
+    let verified =
         request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
-    tracing::Span::current().record("request", opened.intent().request_id.to_string());
+    tracing::Span::current().record("request", verified.intent().request_id.to_string());
     let host = NodeHost::new(ctx);
-    let vote_request = member::begin_vote(&host, &opened, &request.vote)?;
+    let vote_request = member::begin_vote(&host, &verified, &request.vote)?;
     if vote_request.body.home().is_some() {
-        let vote = limits::home::vote(ctx, &leader, &opened, &vote_request.body, request.told);
-        return offload(ctx, opened.intent(), vote).await;
+        let vote = limits::home::vote(ctx, &leader, &verified, &vote_request.body, request.told);
+        return offload(ctx, verified.intent(), vote).await;
     }
-    epochs::catch_up_if_signers_differ(&ctx.shares, &leader, &opened.intent().key, &vote_request.body.signers).await;
-    let key = request::get_or_fetch_key(ctx, &leader, &opened.intent().key).await;
-    Ok(match offload(ctx, opened.intent(), member::vote(&host, leader, &opened, key, vote_request)).await? {
+    epochs::catch_up_if_signers_differ(&ctx.shares, &leader, &verified.intent().key, &vote_request.body.signers).await;
+    let key = request::get_or_fetch_key(ctx, &leader, &verified.intent().key).await;
+    Ok(match offload(ctx, verified.intent(), member::vote(&host, leader, &verified, key, vote_request)).await? {
         VoteOutcome::Vote(vote) => v1::VoteResponse {
             vote: Some(wire::signed_message_out(&vote)),
             in_the_way: Vec::new(),
@@ -117,11 +117,11 @@ pub async fn recover(
     peer: NodeName,
     request: v1::RecoverRequest,
 ) -> Result<v1::RecoverResponse, Refusal> {
-    let opened = request::verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    let verified = request::verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
     // A report does not reserve the request ID. With its old share, this node could still sign a request that it has
     // just reported as unknown.
-    epochs::check_not_behind(&ctx.shares, &peer, &opened.intent().key, Epoch(request.epoch)).await?;
-    let reports = member::report(&NodeHost::new(ctx), &opened).await?;
+    epochs::check_not_behind(&ctx.shares, &peer, &verified.intent().key, Epoch(request.epoch)).await?;
+    let reports = member::report(&NodeHost::new(ctx), &verified).await?;
     let attempts = reports.attempts.into_iter().map(messages::report_out).collect();
     Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: ctx.last_log_entry() })
 }

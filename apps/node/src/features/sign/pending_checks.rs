@@ -92,7 +92,7 @@ impl CheckMarker {
         if let Some(peer) = ctx.bans.find_banned(key, peers) {
             return Err(SessionError::Banned { peer });
         }
-        let allowed = peers.iter().try_for_each(|peer| ctx.checks.allow(key, *epoch, ctx.name(), peer));
+        let allowed = peers.iter().try_for_each(|peer| ctx.checks.check_allowed(key, *epoch, ctx.name(), peer));
         allowed.map(|()| guards).map_err(SessionError::Own)
     }
 
@@ -211,7 +211,7 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
 /// The interrupted checks of the shares that are in use.
 pub fn interrupted(ctx: &SignContext) -> Vec<InterruptedCheck> {
     let in_use = |(epoch, check): &(Epoch, InterruptedCheck)| {
-        ctx.keys.get(&check.key).is_some_and(|held| held.record.epoch == *epoch)
+        ctx.keys.get(&check.key).is_some_and(|key_entry| key_entry.record.epoch == *epoch)
             && ctx.retirements.get(&check.key).is_none()
     };
     ctx.checks.counts().into_iter().filter(in_use).map(|(_, check)| check).collect()

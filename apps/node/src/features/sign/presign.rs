@@ -14,8 +14,8 @@ use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::presign::{self, PresignParams};
 
-/// Pause between refills, unless a key needed more presignatures than one session makes. Demand accumulates meanwhile, so that one session makes several
-/// presignatures.
+/// Pause between refills, unless a key needed more presignatures than one session makes. Demand accumulates meanwhile,
+/// so that one session makes several presignatures.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// How often unusable presignatures are removed from the pool. Their use is refused immediately, so this only clears
@@ -56,8 +56,8 @@ async fn fill(ctx: &SignContext, host: &NodeHost) {
     }
 }
 
-/// Makes up to `count` presignatures with the first eligible peers in order of reachability, and returns the number on success. After a failure, the
-/// session's peers are skipped for a backoff period.
+/// Makes up to `count` presignatures with the first eligible peers in order of reachability, and returns the number on
+/// success. After a failure, the session's peers are skipped for a backoff period.
 async fn refill(
     ctx: &SignContext,
     host: &NodeHost,

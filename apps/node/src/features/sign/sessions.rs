@@ -37,7 +37,8 @@ struct OpenSession {
 }
 
 impl OpenSession {
-    /// Takes a message from a member. The index that it claims must be the party index of the node that TLS has authenticated (S-3.20).
+    /// Takes a message from a member. The index that it claims must be the party index of the node that TLS has
+    /// authenticated (S-3.20).
     fn receive(&self, from: NodeName, claimed: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
         let index = self.members.party(&from).ok_or(Reason::UnknownNode)?;
         if u32::from(index.get()) != claimed {

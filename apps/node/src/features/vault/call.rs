@@ -63,8 +63,8 @@ pub async fn call(
     action: Action,
     attached: AttachedCard,
 ) -> Result<Reply, Refusal> {
-    pipeline::run(&ctx, call.verify(action).await?, move |ctx, opened, previous| {
-        admit(ctx, opened, previous, &attached)
+    pipeline::run(&ctx, call.verify(action).await?, move |ctx, verified, previous| {
+        admit(ctx, verified, previous, &attached)
     })
     .await
 }
@@ -72,23 +72,24 @@ pub async fn call(
 /// Decides on a call or a stream, and loads its domain.
 pub(super) fn decide(
     ctx: &VaultContext,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     previous: Option<&[u8]>,
 ) -> Result<(Permit<TokenCall>, Arc<LoadedDomain>), Refusal> {
-    // If another bundle has become active since the intent was verified, the store rejects the write, and the client retries.
-    vault::with_domain(ctx, opened, |opened, domain, _| {
-        admit_token(opened, domain, previous.is_some(), ctx.name(), &ctx.bundle(), now())
+    // If another bundle has become active since the intent was verified, the store rejects the write, and the client
+    // retries.
+    vault::with_domain(ctx, verified, |verified, domain, _| {
+        admit_token(verified, domain, previous.is_some(), ctx.name(), &ctx.bundle(), now())
     })
 }
 
 /// Decides a call and validates its input, so that an invalid call uses no limit budget.
 fn admit(
     ctx: &VaultContext,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     previous: Option<&[u8]>,
     attached: &AttachedCard,
 ) -> Admitted<CardCall> {
-    let (permit, loaded) = decide(ctx, opened, previous)?;
+    let (permit, loaded) = decide(ctx, verified, previous)?;
     let task = match (&permit.operation().call, previous) {
         (CardOperation::Reveal { token, form }, _) => {
             Task::Reveal(Box::new(usable_row(ctx, &loaded, token, previous.is_some())?), *form)
@@ -148,15 +149,15 @@ impl Work for CardCall {
     async fn work(
         self,
         ctx: &Arc<VaultContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         // A restore must not undo these calls, so their responses wait for the backup, even on a retry.
         let needs_backup = matches!(
-            started.operation().call,
+            cleared.operation().call,
             CardOperation::Suspend { .. } | CardOperation::Delete { .. } | CardOperation::DeleteSubject { .. }
         );
-        let worker = Worker { ctx, loaded: self.loaded, started, running };
+        let worker = Worker { ctx, loaded: self.loaded, cleared, running };
         let message = match self.task {
             Task::Reveal(row, form) => return worker.reveal(*row, form).await,
             Task::Repeat(result) => result,
@@ -168,7 +169,7 @@ impl Work for CardCall {
             Task::DeleteSubject(subject) => worker.delete_subject(&subject).await?,
         };
         if needs_backup {
-            hsm_backup::wait_until_saved(&ctx.hsm_backup, &worker.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&ctx.hsm_backup, &worker.cleared.intent().key).await?;
         }
         Ok(Reply { message, secret: None })
     }
@@ -178,7 +179,8 @@ impl Work for CardCall {
     }
 }
 
-/// Returns the row of a card token that may be revealed now. A card token with no uses left is accepted if `is_repeat`, which means that the same intent has already revealed it.
+/// Returns the row of a card token that may be revealed now. A card token with no uses left is accepted if `is_repeat`,
+/// which means that the same intent has already revealed it.
 pub fn usable_row(
     ctx: &VaultContext,
     loaded: &LoadedDomain,

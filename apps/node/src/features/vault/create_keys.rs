@@ -30,11 +30,11 @@ const HSM_ATTEMPTS_MAX: u32 = 3;
 /// `HSM`.
 pub async fn first_keys(
     ctx: &VaultContext,
-    checked: &Checked,
+    checked_spec: &Checked,
     name: &KeyName,
     at: UnixMillis,
 ) -> Result<NewDomain, Refusal> {
-    let spec = checked.spec();
+    let spec = checked_spec.spec();
     let index_key = new_index_key(ctx).await?;
     let data_key = match spec.keeping {
         Reversibility::OneWay => None,
@@ -79,8 +79,8 @@ pub async fn new_kek(ctx: &VaultContext, mode: Mode) -> Result<DomainKek, Refusa
     for _ in 0..HSM_ATTEMPTS_MAX {
         let object = KekId(random_id());
         let (kind, created) = match mode {
-            Mode::Hybrid => (KekKind::Sealing, sealing_kek(ctx, object).await),
-            Mode::Strict => (KekKind::Wrapping, vault_key(ctx, VaultKey::Wrapping(object)).await),
+            Mode::Hybrid => (KekKind::Sealing, create_sealing_kek(ctx, object).await),
+            Mode::Strict => (KekKind::Wrapping, create_domain_key(ctx, VaultKey::Wrapping(object)).await),
         };
         match created {
             Ok(()) => return Ok(DomainKek { object, kind }),
@@ -99,7 +99,7 @@ pub async fn new_index_key(ctx: &VaultContext) -> Result<IndexKeyId, Refusal> {
     let mut error = HsmError::Busy;
     for _ in 0..HSM_ATTEMPTS_MAX {
         let id = IndexKeyId(random_id());
-        match vault_key(ctx, VaultKey::Index(id)).await {
+        match create_domain_key(ctx, VaultKey::Index(id)).await {
             Ok(()) => return Ok(id),
             Err(CreateError::Primary(timed_out @ HsmError::Deadline { .. })) => error = timed_out,
             Err(other) => return Err(other.into()),
@@ -133,12 +133,12 @@ impl From<CreateError> for Refusal {
 
 /// Creates an encrypting KEK in all of the node's HSMs or in none. If only the primary had it, the domain would be lost
 /// with the primary, without warning.
-async fn sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateError> {
+async fn create_sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateError> {
     let created = hsm_backup::create::kek(&ctx.hsm_backup, id)
         .await
         .map_err(CreateError::Backup)?
         .map_err(CreateError::Primary)?;
-    let Some(transfer) = created.transfer else { return Ok(()) };
+    let Some(transfer) = created.wrapped_for_standby else { return Ok(()) };
     let cause = match ctx.hsm.replicate_kek(id, transfer).await {
         Ok(check_value) if check_value == created.check_value => return Ok(()),
         Ok(_) => HsmError::Integrity,
@@ -149,7 +149,7 @@ async fn sealing_kek(ctx: &VaultContext, id: KekId) -> Result<(), CreateError> {
 }
 
 /// Creates an index key or a strict domain's KEK in all of the node's HSMs or in none.
-async fn vault_key(ctx: &VaultContext, key: VaultKey) -> Result<(), CreateError> {
+async fn create_domain_key(ctx: &VaultContext, key: VaultKey) -> Result<(), CreateError> {
     let created = hsm_backup::create::vault_key(&ctx.hsm_backup, key)
         .await
         .map_err(CreateError::Backup)?
@@ -177,8 +177,8 @@ async fn wrapped(
 ) -> Result<WrappedKey, Refusal> {
     let created = match kek.kind {
         KekKind::Sealing => {
-            let under = SealParams { kek: kek.object, aad };
-            ctx.hsm.generate_data_key(DATA_KEY_BYTES, under).await.map(|key| key.sealed)
+            let params = SealParams { kek: kek.object, aad };
+            ctx.hsm.generate_data_key(DATA_KEY_BYTES, params).await.map(|key| key.sealed)
         }
         KekKind::Wrapping => ctx.hsm.create_strict_key(kek.object).await,
     };

@@ -23,15 +23,15 @@ use tally_tokenization::{DomainChange, RotatedKey};
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
 pub async fn change(ctx: Arc<VaultContext>, call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeDomain).await?;
-    let key = request.opened.intent().key.clone();
+    let key = request.verified.intent().key.clone();
     let response = pipeline::run(&ctx, request, admit).await?;
     hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)
 }
 
-fn admit(ctx: &VaultContext, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
-    let (permit, loaded) = vault::with_domain(ctx, opened, |opened, domain, loaded| {
+fn admit(ctx: &VaultContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
+    let (permit, loaded) = vault::with_domain(ctx, verified, |verified, domain, loaded| {
         let spec = loaded.map(|loaded| loaded.checked.spec());
-        admit_change_domain(opened, domain, spec, ctx.name(), &ctx.bundle(), now())
+        admit_change_domain(verified, domain, spec, ctx.name(), &ctx.bundle(), now())
     })?;
     Ok((permit, ChangeDomain(loaded)))
 }
@@ -57,19 +57,19 @@ impl Work for ChangeDomain {
     async fn work(
         self,
         ctx: &Arc<VaultContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let (Self(loaded), change) = (self, started.operation().change);
-        let response = v1::ChangeDomainResponse { rule: started.rule().into(), home: ctx.name().to_string() };
+        let (Self(loaded), change) = (self, cleared.operation().change);
+        let response = v1::ChangeDomainResponse { rule: cleared.rule().into(), home: ctx.name().to_string() };
         let recorded = match writes_for(ctx, change, &loaded).await {
-            Ok(writes) => running.record(started.batch(writes, response.encode_to_vec(), &ctx.boot, now())).await,
+            Ok(writes) => running.record(cleared.batch(writes, response.encode_to_vec(), &ctx.boot, now())).await,
             Err(refusal) => Err(refusal),
         };
         ctx.vaults.invalidate(&loaded.domain);
         recorded?;
         follow_up(ctx, change, &loaded).await?;
-        tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain was changed");
+        tracing::info!(domain = %cleared.intent().key, change = change.as_str(), "the token domain was changed");
         Ok(response.encode_to_vec())
     }
 
@@ -88,7 +88,7 @@ async fn writes_for(
     let at = now();
     let domain = loaded.domain.clone();
     let key = |write| Write::Vault(VaultWrite::Key(write));
-    let set = |key_kind, state| {
+    let set_rotation = |key_kind, state| {
         Write::Vault(VaultWrite::Cursor(CursorWrite::SetRotation { domain: domain.clone(), kind: key_kind, state, at }))
     };
     let writes = match change {
@@ -97,20 +97,20 @@ async fn writes_for(
             vec![key(KeyWrite::AddKek { domain: domain.clone(), kek, at })]
         }
         DomainChange::Rotate(RotatedKey::Data) => {
-            check_idle(ctx, loaded, RotationKind::DataKey)?;
+            check_no_rotation(ctx, loaded, RotationKind::DataKey)?;
             let kek = loaded.current_kek().ok_or(Reason::DomainOneWay)?;
             let wrapped = vault::new_data_key(ctx, loaded, kek.kek, kek.number).await?;
             vec![key(KeyWrite::AddDataKey { domain: domain.clone(), key: wrapped, shred: false, at })]
         }
         DomainChange::Rotate(RotatedKey::Index) => {
             loaded.mode().ok_or(Reason::DomainOneWay)?;
-            check_idle(ctx, loaded, RotationKind::IndexKey)?;
+            check_no_rotation(ctx, loaded, RotationKind::IndexKey)?;
             let object = vault::new_index_key(ctx).await?.0;
             vec![key(KeyWrite::AddIndexKey { domain: domain.clone(), object, shred: false, at })]
         }
         DomainChange::Shred => shred(ctx, loaded).await?,
-        DomainChange::Pause(key_kind) => vec![set(rotated(key_kind)?, RotationState::Paused)],
-        DomainChange::Continue(key_kind) => vec![set(rotated(key_kind)?, RotationState::Running)],
+        DomainChange::Pause(key_kind) => vec![set_rotation(rotation_kind(key_kind)?, RotationState::Paused)],
+        DomainChange::Continue(key_kind) => vec![set_rotation(rotation_kind(key_kind)?, RotationState::Running)],
         DomainChange::Retire(RotatedKey::Kek, number) => {
             vec![key(KeyWrite::RetireKek { domain: domain.clone(), number: KekNumber(number), at })]
         }
@@ -133,8 +133,8 @@ async fn writes_for(
 /// Makes new keys of every kind, and starts rotations that destroy the old ones.
 async fn shred(ctx: &Arc<VaultContext>, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
     let mode = loaded.mode().ok_or(Reason::DomainOneWay)?;
-    check_idle(ctx, loaded, RotationKind::DataKey)?;
-    check_idle(ctx, loaded, RotationKind::IndexKey)?;
+    check_no_rotation(ctx, loaded, RotationKind::DataKey)?;
+    check_no_rotation(ctx, loaded, RotationKind::IndexKey)?;
     let (domain, at) = (loaded.domain.clone(), now());
     let kek = vault::new_kek(ctx, mode).await?;
     let number = loaded.keks.last().map_or(KekNumber::FIRST, |last| last.number.next());
@@ -165,8 +165,9 @@ async fn follow_up(ctx: &Arc<VaultContext>, change: DomainChange, loaded: &Loade
     Ok(())
 }
 
-/// Refuses a rotation while another one of the same key is unfinished, so that the HSM does not create a key that would go unused.
-fn check_idle(ctx: &VaultContext, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
+/// Refuses a rotation while another one of the same key is unfinished, so that the HSM does not create a key that would
+/// go unused.
+fn check_no_rotation(ctx: &VaultContext, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
     let in_progress = vault::rotations(ctx, &loaded.domain)?;
     if in_progress.iter().any(|row| row.kind == key_kind && row.state != RotationState::Finished) {
         return Err(Reason::RotationState.into());
@@ -174,7 +175,7 @@ fn check_idle(ctx: &VaultContext, loaded: &LoadedDomain, key_kind: RotationKind)
     Ok(())
 }
 
-fn rotated(key: RotatedKey) -> Result<RotationKind, Refusal> {
+fn rotation_kind(key: RotatedKey) -> Result<RotationKind, Refusal> {
     match key {
         RotatedKey::Data => Ok(RotationKind::DataKey),
         RotatedKey::Index => Ok(RotationKind::IndexKey),

@@ -50,7 +50,7 @@ pub struct Issuance {
     loaded: Arc<LoadedDomain>,
     cards: Vec<Option<Card>>,
     results: Vec<Option<IssueOutcome>>,
-    new: Vec<(usize, NewToken)>,
+    new_tokens: Vec<(usize, NewToken)>,
 }
 
 impl Issuance {
@@ -69,7 +69,7 @@ impl Issuance {
             loaded,
             cards: Vec::with_capacity(cards.len()),
             results: Vec::with_capacity(cards.len()),
-            new: vec![],
+            new_tokens: vec![],
         };
         let mut indices = Vec::with_capacity(cards.len());
         for (at, card) in cards.into_iter().enumerate() {
@@ -134,17 +134,20 @@ impl Issuance {
         }
         let card = |at: &usize| self.cards.get(*at).and_then(Option::as_ref);
         let pans: Vec<&Pan> = generated.iter().filter_map(|(at, _)| card(at).map(|card| &card.pan)).collect();
-        let mut prints: Vec<Vec<_>> = generated.iter().map(|_| Vec::with_capacity(2)).collect();
+        let mut card_fingerprints: Vec<Vec<_>> = generated.iter().map(|_| Vec::with_capacity(2)).collect();
         for key in self.loaded.live_indexes() {
-            let of_key = fingerprints(ctx, &self.loaded, key, &pans).await?;
-            prints.iter_mut().zip(of_key).for_each(|(all, print)| all.push((key.number, print)));
+            let key_fingerprints = fingerprints(ctx, &self.loaded, key, &pans).await?;
+            card_fingerprints
+                .iter_mut()
+                .zip(key_fingerprints)
+                .for_each(|(all, fingerprint)| all.push((key.number, fingerprint)));
         }
         let rows: Vec<(&CardToken, &Pan)> =
             generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
-        let seals = encrypt(ctx, &self.loaded, &rows).await?;
+        let ciphertexts = encrypt(ctx, &self.loaded, &rows).await?;
         let at = now();
         let mut new = Vec::with_capacity(generated.len());
-        for (((position, token), fingerprints), sealed) in generated.iter().zip(prints).zip(seals) {
+        for (((position, token), fingerprints), sealed) in generated.iter().zip(card_fingerprints).zip(ciphertexts) {
             let Some(Card { pan, subject }) = card(position) else { continue };
             let (Some(bin), Some(last4)) = (pan.bin(), pan.last4()) else { return Err(Reason::Bug.into()) };
             let token = NewToken {
@@ -159,8 +162,8 @@ impl Issuance {
             };
             new.push((*position, token));
         }
-        self.new.extend(new);
-        self.new.sort_by_key(|(position, _)| *position);
+        self.new_tokens.extend(new);
+        self.new_tokens.sort_by_key(|(position, _)| *position);
         Ok(())
     }
 
@@ -176,9 +179,9 @@ impl Issuance {
     ) -> Result<Vec<IssueOutcome>, Refusal> {
         for _ in 0..ROUNDS_MAX {
             let outcomes = self.outcome();
-            let tokens: Vec<NewToken> = self.new.iter().map(|(_, new)| new.clone()).collect();
+            let tokens: Vec<NewToken> = self.new_tokens.iter().map(|(_, new)| new.clone()).collect();
             let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens, at: now() };
-            let writes = if self.new.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
+            let writes = if self.new_tokens.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
             match write(ctx, build_batch(writes, &outcomes)).await {
                 Ok(()) => return Ok(outcomes),
                 Err(CommitError::Store(StoreError::Vault(VaultConflict::Tokens(conflicts)))) => {
@@ -193,7 +196,7 @@ impl Issuance {
     /// The outcomes if every new token is stored.
     fn outcome(&self) -> Vec<IssueOutcome> {
         let mut all = self.results.clone();
-        for (position, new) in &self.new {
+        for (position, new) in &self.new_tokens {
             if let Some(result) = all.get_mut(*position) {
                 *result = Some(IssueOutcome::Token { token: new.token.clone(), created: true });
             }
@@ -209,7 +212,7 @@ impl Issuance {
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
         for (at, conflict) in conflicts {
-            let Some((position, _)) = self.new.get(at) else { continue };
+            let Some((position, _)) = self.new_tokens.get(at) else { continue };
             let position = *position;
             let result = match conflict {
                 TokenConflict::Fingerprint(token) => Some(IssueOutcome::Token { token, created: false }),
@@ -223,19 +226,23 @@ impl Issuance {
             if result.is_none() {
                 to_retry.push(position);
             }
-            if let Some(known) = self.results.get_mut(position) {
-                *known = result.or(known.take());
+            if let Some(existing) = self.results.get_mut(position) {
+                *existing = result.or(existing.take());
             }
         }
         let settled = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
-        let removed: Vec<usize> =
-            self.new.iter().map(|(position, _)| *position).filter(|p| settled(p) || to_retry.contains(p)).collect();
-        self.new.retain(|(position, _)| !removed.contains(position));
+        let removed: Vec<usize> = self
+            .new_tokens
+            .iter()
+            .map(|(position, _)| *position)
+            .filter(|p| settled(p) || to_retry.contains(p))
+            .collect();
+        self.new_tokens.retain(|(position, _)| !removed.contains(position));
         if keys_changed {
             ctx.vaults.invalidate(&self.loaded.domain);
             self.loaded = ctx.vaults.load(&self.loaded.domain)?;
             // Everything that was made with the old keys is made again.
-            to_retry.extend(self.new.drain(..).map(|(position, _)| position));
+            to_retry.extend(self.new_tokens.drain(..).map(|(position, _)| position));
         }
         self.generate(ctx, to_retry).await
     }

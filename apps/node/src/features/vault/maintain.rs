@@ -63,8 +63,8 @@ pub async fn run_maintenance(ctx: Arc<VaultContext>) {
 async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
     destroy_marked_keys(ctx).await?;
     for row in ctx.vaults.store.token_domains()? {
-        let Some(held) = held(ctx, &row.domain) else { continue };
-        if ctx.freezes.ledger().check(&held).is_err() {
+        let Some(key_name) = home_key_name(ctx, &row.domain) else { continue };
+        if ctx.freezes.ledger().check(&key_name).is_err() {
             continue;
         }
         if row.state == DomainState::Deleted {
@@ -81,11 +81,12 @@ async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
 }
 
 /// Returns a domain's key name in the cluster, if this node is its home node.
-fn held(ctx: &VaultContext, domain: &TokenDomain) -> Option<KeyName> {
+fn home_key_name(ctx: &VaultContext, domain: &TokenDomain) -> Option<KeyName> {
     let name = KeyName::parse(domain.name.as_str()).ok()?;
-    let held = ctx.hsm_keys.get(&name)?;
-    let ours = domain_of(&held.record).is_ok_and(|of| of == *domain) && held.record.home == *ctx.name();
-    ours.then_some(name)
+    let key_entry = ctx.hsm_keys.get(&name)?;
+    let is_home = domain_of(&key_entry.record).is_ok_and(|key_domain| key_domain == *domain)
+        && key_entry.record.home == *ctx.name();
+    is_home.then_some(name)
 }
 
 /// Destroys the HSM's keys that are marked for destruction.
@@ -160,7 +161,7 @@ async fn rotate(ctx: &Arc<VaultContext>, domain: &TokenDomain, key_kind: Rotatio
         let row = ctx.vaults.store.rotation(domain, key_kind)?;
         let Some(row) = row else { return Ok(()) };
         let shred = row.shred;
-        match Rotation::of(domain.clone(), row) {
+        match Rotation::from_row(domain.clone(), row) {
             Rotation::Paused(_) => return Ok(()),
             Rotation::Finished(finished) => {
                 let _changing = ctx.vaults.change_lock().await;
@@ -221,8 +222,8 @@ async fn reseal(ctx: &Arc<VaultContext>, loaded: &LoadedDomain, rows: Vec<TokenR
     // Rows that cannot be decrypted stay under their old key, which therefore cannot be retired.
     let readable = readable(&rows, &decrypted)?;
     let to_seal: Vec<_> = readable.iter().map(|(row, pan)| (&row.token, *pan)).collect();
-    let seals = encrypt(ctx, loaded, &to_seal).await?;
-    let resealed = readable.iter().zip(seals).filter_map(|((row, _), sealed)| {
+    let ciphertexts = encrypt(ctx, loaded, &to_seal).await?;
+    let resealed = readable.iter().zip(ciphertexts).filter_map(|((row, _), sealed)| {
         let before = row.sealed.as_ref()?;
         Some(ResealedCard { token: row.token.clone(), from: before.key, old_iv: before.iv, sealed: sealed? })
     });
@@ -251,13 +252,14 @@ async fn refingerprint(
     loaded: &LoadedDomain,
     rows: Vec<TokenRow>,
 ) -> Result<KeyWrite, Refusal> {
-    let filling = loaded.index_keys.iter().find(|key| key.state == VersionState::Backfilling);
-    let filling = filling.ok_or(Reason::Contention)?;
+    let new_index_key = loaded.index_keys.iter().find(|key| key.state == VersionState::Backfilling);
+    let new_index_key = new_index_key.ok_or(Reason::Contention)?;
     let decrypted = decrypt(ctx, loaded, &rows).await?;
     let readable = readable(&rows, &decrypted)?;
     let pans: Vec<_> = readable.iter().map(|(_, pan)| *pan).collect();
-    let prints = fingerprints(ctx, loaded, filling, &pans).await?;
-    let rows = readable.iter().zip(prints).map(|((row, _), print)| (row.token.clone(), print)).collect();
+    let new_fingerprints = fingerprints(ctx, loaded, new_index_key, &pans).await?;
+    let rows =
+        readable.iter().zip(new_fingerprints).map(|((row, _), fingerprint)| (row.token.clone(), fingerprint)).collect();
     Ok(KeyWrite::PutFingerprints { domain: loaded.domain.clone(), rows })
 }
 
@@ -331,6 +333,6 @@ fn vault_batch(write: VaultWrite) -> WriteBatch {
 
 /// Returns the progress of a domain's rotations.
 pub fn rotations(ctx: &VaultContext, domain: &TokenDomain) -> Result<Vec<RotationRow>, Refusal> {
-    let of = |key_kind| ctx.vaults.store.rotation(domain, key_kind).map_err(Refusal::from);
-    Ok([of(RotationKind::DataKey)?, of(RotationKind::IndexKey)?].into_iter().flatten().collect())
+    let rotation_of = |key_kind| ctx.vaults.store.rotation(domain, key_kind).map_err(Refusal::from);
+    Ok([rotation_of(RotationKind::DataKey)?, rotation_of(RotationKind::IndexKey)?].into_iter().flatten().collect())
 }

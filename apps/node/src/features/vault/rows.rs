@@ -56,25 +56,25 @@ pub async fn encrypt(
     let aad = |token: &CardToken| row_aad(&loaded.domain, token, key.number).0.to_vec();
     let mut all = Vec::with_capacity(rows.len());
     for chunk in rows.chunks(ROWS_MAX) {
-        let seals = match mode {
+        let ciphertexts = match mode {
             Mode::Strict => {
                 let plain = |(token, pan): &(&CardToken, &Pan)| PlainRow {
                     aad: aad(token),
                     plaintext: SecretBytes::new(pan.expose().to_vec()),
                 };
                 let rows = chunk.iter().map(plain).collect();
-                ctx.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+                ctx.hsm.seal_rows(strict_key(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
             }
             Mode::Hybrid => {
                 let cipher = cipher(ctx, loaded, key.number, wrapped, chunk.len()).await?;
                 chunk.iter().map(|(token, pan)| sealed(&cipher, &aad(token), pan)).collect::<Result<_, _>>()?
             }
         };
-        if seals.len() != chunk.len() {
+        if ciphertexts.len() != chunk.len() {
             return Err(Reason::Hsm.into());
         }
         all.extend(
-            seals
+            ciphertexts
                 .into_iter()
                 .map(|RowCiphertext { iv, ciphertext }| Some(SealedCard { key: key.number, iv, ciphertext })),
         );
@@ -138,10 +138,10 @@ async fn decrypt_group(
         Mode::Strict => {
             let sealed = |(_, row, sealed): &(usize, &TokenRow, &SealedCard)| SealedRow {
                 aad: aad(&row.token),
-                seal: RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
+                encrypted: RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
             };
             let rows = rows.iter().map(sealed).collect();
-            ctx.hsm.unseal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
+            ctx.hsm.unseal_rows(strict_key(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
         }
         Mode::Hybrid => {
             let cipher = cipher(ctx, loaded, number, wrapped, rows.len()).await?;
@@ -155,7 +155,7 @@ async fn decrypt_group(
     Ok(plain.into_iter().map(read).collect())
 }
 
-fn strict(loaded: &LoadedDomain, wrapped: &WrappedKey) -> Result<StrictKey, Refusal> {
+fn strict_key(loaded: &LoadedDomain, wrapped: &WrappedKey) -> Result<StrictKey, Refusal> {
     let kek = loaded.keks.iter().find(|kek| kek.number == wrapped.kek_version).ok_or(Reason::Tampered)?;
     Ok(StrictKey { kek: kek.kek.object, wrapped: wrapped.wrapped.clone() })
 }

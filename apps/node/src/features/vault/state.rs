@@ -52,7 +52,8 @@ impl LoadedDomain {
         KeyName::parse(self.domain.name.as_str()).map_err(|_| Reason::Tampered.into())
     }
 
-    /// Whether card numbers are encrypted in the HSM (strict) or in this process (hybrid). `None` for a one-way domain, which does not store them.
+    /// Whether card numbers are encrypted in the HSM (strict) or in this process (hybrid). `None` for a one-way domain,
+    /// which does not store them.
     pub fn mode(&self) -> Option<Mode> {
         match self.checked.spec().keeping {
             Reversibility::Reversible { mode, .. } => Some(mode),

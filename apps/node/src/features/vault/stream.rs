@@ -13,7 +13,7 @@ use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::state::disk::{CommitError, write};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::digest_of;
+use tally_audit::event::card_tokens_digest;
 use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
 use tally_ports::hsm::ROWS_MAX;
@@ -29,7 +29,7 @@ use tally_tokenization::{Call, TokenCall};
 
 /// An open stream.
 pub struct CardStream {
-    started: ClearedPermit<TokenCall>,
+    cleared: ClearedPermit<TokenCall>,
     domain: TokenDomain,
     _guard: Arc<Guard>,
     /// The number of rows received so far.
@@ -40,15 +40,15 @@ pub struct CardStream {
 }
 
 /// The cards of one message, encrypted but not stored yet.
-pub struct Prepared {
+pub struct PreparedCards {
     first: u64,
     issue: Issuance,
     /// The highest line number of the imported file in this message.
     line: u64,
 }
 
-fn admit(ctx: &VaultContext, decrypted: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenStream> {
-    let (permit, loaded) = decide(ctx, decrypted, previous)?;
+fn admit(ctx: &VaultContext, verified_intent: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenStream> {
+    let (permit, loaded) = decide(ctx, verified_intent, previous)?;
     Ok((permit, OpenStream(loaded.domain.clone())))
 }
 
@@ -70,21 +70,21 @@ impl Work for OpenStream {
     async fn work(
         self,
         ctx: &Arc<VaultContext>,
-        started: ClearedPermit<Self::Operation>,
+        cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         if running.previous_result.is_some() {
             return Err(Refusal::new(Reason::RequestIdConflict)
                 .with("detail", "an intent can open only one stream; use a new request ID"));
         }
-        running.record(started.open_stream_batch(now())).await?;
+        running.record(cleared.open_stream_batch(now())).await?;
         running.announce_if_approved(STREAM_OPENED);
-        let imported = match &started.operation().call {
+        let imported = match &cleared.operation().call {
             Call::TokenizeMany { import: Some(import), .. } => ctx.vaults.store.import(&self.0, &import.id)?,
             _ => None,
         };
         let (rejected, lines_done) = imported.map_or((0, 0), |row| (row.rejected, row.lines));
-        Ok(CardStream { started, domain: self.0, _guard: running.guard.clone(), rows: 0, rejected, lines_done })
+        Ok(CardStream { cleared, domain: self.0, _guard: running.guard.clone(), rows: 0, rejected, lines_done })
     }
 
     fn is_refusal(reason: Reason) -> bool {
@@ -103,7 +103,7 @@ impl CardStream {
 
     /// The rule that permitted it.
     pub fn rule(&self) -> String {
-        self.started.rule().into()
+        self.cleared.rule().into()
     }
 
     /// Lines of an import that were done before this stream.
@@ -112,7 +112,7 @@ impl CardStream {
     }
 
     fn import(&self) -> Option<Import> {
-        match &self.started.operation().call {
+        match &self.cleared.operation().call {
             Call::TokenizeMany { import, .. } => *import,
             _ => None,
         }
@@ -125,7 +125,7 @@ impl CardStream {
     pub fn count(&mut self, rows: usize) -> Result<u64, Refusal> {
         let first = self.rows;
         self.rows = first.saturating_add(rows as u64);
-        let rows_max = self.started.operation().call.rows();
+        let rows_max = self.cleared.operation().call.rows();
         if rows > ROWS_MAX || self.rows > u64::from(rows_max) {
             let refusal = Refusal::new(Reason::BatchRows).with("rows_max", rows_max.to_string());
             return Err(refusal.with("message_rows_max", ROWS_MAX.to_string()));
@@ -142,8 +142,8 @@ impl CardStream {
         ctx: &Arc<VaultContext>,
         first: u64,
         cards: Vec<v1::CardRow>,
-    ) -> impl Future<Output = Result<Prepared, Refusal>> + Send + use<> {
-        let (ctx, client) = (ctx.clone(), self.started.intent().client.clone());
+    ) -> impl Future<Output = Result<PreparedCards, Refusal>> + Send + use<> {
+        let (ctx, client) = (ctx.clone(), self.cleared.intent().client.clone());
         let loaded = ctx.vaults.load(&self.domain);
         async move {
             let line = cards.iter().map(|row| row.line).max().unwrap_or(0);
@@ -152,7 +152,7 @@ impl CardStream {
                 card(number.expose(), &row.subject)
             });
             let issue = Issuance::prepare(&ctx, &client, loaded?, read.collect()).await?;
-            Ok(Prepared { first, issue, line })
+            Ok(PreparedCards { first, issue, line })
         }
     }
 
@@ -163,9 +163,9 @@ impl CardStream {
     pub async fn store(
         &mut self,
         ctx: &Arc<VaultContext>,
-        prepared: Prepared,
+        prepared: PreparedCards,
     ) -> Result<Vec<v1::TokenizedRow>, Refusal> {
-        let Prepared { first, issue, line } = prepared;
+        let PreparedCards { first, issue, line } = prepared;
         let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
         let issued = issue
             .commit(ctx, |mut writes, issued| {
@@ -173,7 +173,7 @@ impl CardStream {
                     IssueOutcome::Token { token, .. } => Some(token),
                     IssueOutcome::Refused(_) => None,
                 });
-                let tokens_digest = digest_of(tokens.clone());
+                let tokens_digest = card_tokens_digest(tokens.clone());
                 let refused = issued.len() - tokens.count();
                 let [rows, refused] = [issued.len(), refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
                 // A client that missed a response resends its lines. They must not move the import's cursor back.
@@ -188,7 +188,7 @@ impl CardStream {
                     }))));
                 }
                 let outcome = TokenOutcome { tokens: Vec::new(), rows, refused, created: Some(tokens_digest) };
-                self.started.batch(writes, outcome, None, &ctx.boot, now())
+                self.cleared.batch(writes, outcome, None, &ctx.boot, now())
             })
             .await?;
         let rows: Vec<_> = (first..).zip(issued).map(|(index, issued)| tokenized(index, issued)).collect();
@@ -206,7 +206,7 @@ impl CardStream {
         first: u64,
         tokens: Vec<String>,
     ) -> Result<Vec<v1::RevealedRow>, Refusal> {
-        let form = self.started.operation().call.form().ok_or(Reason::Bug)?;
+        let form = self.cleared.operation().call.form().ok_or(Reason::Bug)?;
         let loaded = ctx.vaults.load(&self.domain)?;
         let read = |text: &String| {
             let token = CardToken::parse(text).map_err(|_| Refusal::from(Reason::TokenNotFound))?;
@@ -214,8 +214,8 @@ impl CardStream {
         };
         let mut outcomes: Vec<Result<TokenRow, Refusal>> = tokens.iter().map(read).collect();
         let rows: Vec<TokenRow> = outcomes.iter().filter_map(|row| row.as_ref().ok().cloned()).collect();
-        let is_counted = rows.iter().any(|row| row.uses_left.is_some());
-        if is_counted {
+        let has_use_limit = rows.iter().any(|row| row.uses_left.is_some());
+        if has_use_limit {
             hsm_backup::check_backup_dir(&ctx.hsm_backup)?;
         }
         let mut decrypted = vault::decrypt(ctx, &loaded, &rows).await?.into_iter();
@@ -232,9 +232,9 @@ impl CardStream {
             }));
         }
         let logged = self.log_reveals(ctx, &results).await?;
-        if is_counted {
+        if has_use_limit {
             // A restore must not undo the counted uses.
-            hsm_backup::wait_until_saved(&ctx.hsm_backup, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&ctx.hsm_backup, &self.cleared.intent().key).await?;
         }
         let rows = (first..).zip(results.into_iter().zip(logged));
         Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
@@ -287,7 +287,7 @@ impl CardStream {
             refused,
             created: None,
         };
-        write(ctx, self.started.batch(uses.collect(), outcome, None, &ctx.boot, now())).await
+        write(ctx, self.cleared.batch(uses.collect(), outcome, None, &ctx.boot, now())).await
     }
 }
 

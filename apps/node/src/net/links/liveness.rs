@@ -1,5 +1,6 @@
 //! A liveness probe that distinguishes a slow peer from a hung one. A suspended process keeps its connections open but
-//! sends nothing. A peer that does not respond therefore gets a cheap health check (`grpc.health.v1`, which older software versions also serve).
+//! sends nothing. A peer that does not respond therefore gets a cheap health check (`grpc.health.v1`, which older
+//! software versions also serve).
 
 use crate::timings::timings;
 use parking_lot::{Mutex, MutexGuard};

@@ -96,13 +96,13 @@ impl Slots {
     }
 
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
-        let more = {
+        let limit_grew = {
             let mut state = self.state();
             let before = state.limit();
             change(&mut state);
             state.limit() > before
         };
-        if more {
+        if limit_grew {
             self.grant_waiting();
         }
     }
@@ -162,7 +162,8 @@ impl State {
         (self.limit() * 3).div_ceil(4)
     }
 
-    /// Whether a client may have a slot now. A client's first slot is subject only to `WORK_MAX` and not to the adaptive limit, so that busy clients do not delay it.
+    /// Whether a client may have a slot now. A client's first slot is subject only to `WORK_MAX` and not to the
+    /// adaptive limit, so that busy clients do not delay it.
     fn has_capacity(&self, client: &str) -> bool {
         let of_client = self.clients.get(client).map_or(0, |client| client.working);
         let limit = if of_client == 0 { WORK_MAX } else { self.limit() };

@@ -20,7 +20,7 @@ pub struct CertExpiry {
 impl CertExpiry {
     /// Finds the expiry times for a chain. During a rotation, the authority file may hold several certificates. The one
     /// that issued this chain is used. If two have the same key, the later expiry is used.
-    pub fn of(
+    pub fn for_chain(
         chain: &[CertificateDer<'_>],
         authorities: &[CertificateDer<'static>],
         provider: &Arc<CryptoProvider>,
@@ -45,8 +45,8 @@ fn is_issued_by(
     let added = root.add(authority.clone()).is_ok();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root), provider.clone()).build();
     match (chain.split_first(), verifier) {
-        (Some((own, intermediates)), Ok(verifier)) if added => {
-            verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
+        (Some((leaf_cert, intermediates)), Ok(verifier)) if added => {
+            verifier.verify_client_cert(leaf_cert, intermediates, UnixTime::now()).is_ok()
         }
         _ => false,
     }

@@ -127,7 +127,7 @@ struct VersionedBytes {
 
 impl PreparedBatch {
     /// Encodes a write batch. Returns `None` if a follower may not prepare it.
-    pub fn of(batch: &WriteBatch, revision: u64) -> Option<Self> {
+    pub fn from_batch(batch: &WriteBatch, revision: u64) -> Option<Self> {
         let (tenant, request) = batch.writes.iter().find_map(|write| match write {
             Write::ReserveId(ReserveId { tenant, request, .. }) | Write::Complete { tenant, request, .. } => {
                 Some((tenant, request))

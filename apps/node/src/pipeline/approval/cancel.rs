@@ -1,6 +1,7 @@
-//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that have not released (sent) a partial signature for it have durably promised never to do so. For an HSM key or a token domain, the home node's
-//! promise is enough. Cancelling a key's retirement or destruction needs enough promises that no majority remains, even
-//! if faulty nodes break theirs.
+//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that
+//! have not released (sent) a partial signature for it have durably promised never to do so. For an HSM key or a token
+//! domain, the home node's promise is enough. Cancelling a key's retirement or destruction needs enough promises that
+//! no majority remains, even if faulty nodes break theirs.
 
 use crate::clock::now;
 use crate::net::wire;
@@ -47,14 +48,14 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     tracing::Span::current().record("request", cancellation.request_id.to_string());
     // This rejects another tenant's key, so it must run before anything is stored.
     let (deciders, needed) = deciders(ctx, &cancellation).await?;
-    let own = store_cancellation(ctx, &envelope, &cancellation).await?;
+    let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let (mut promised, mut released) = (0, 0);
-    let mut done = false;
-    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own).await {
+    let mut has_result = false;
+    for (peer, response) in collect_responses(ctx, &envelope, &cancellation, own_response).await {
         match response {
             CancelResponse::Completed(result) => {
-                done = true;
+                has_result = true;
                 store_peer_result(ctx, &name, peer, result).await;
             }
             CancelResponse::Promised if deciders.contains(&peer) => promised += 1,
@@ -62,7 +63,7 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
             CancelResponse::Promised | CancelResponse::Released => {}
         }
     }
-    outcome(done, ResponseCounts { deciders: deciders.len(), needed, promised, released })?;
+    outcome(has_result, ResponseCounts { deciders: deciders.len(), needed, promised, released })?;
     tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
     Ok(name)
 }
@@ -77,13 +78,13 @@ struct ResponseCounts {
 
 /// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
 /// irrelevant, so the error omits them.
-fn outcome(done: bool, counts: ResponseCounts) -> Result<(), Refusal> {
+fn outcome(has_result: bool, counts: ResponseCounts) -> Result<(), Refusal> {
     let ResponseCounts { deciders, needed, promised, released } = counts;
     let with_counts = |reason| {
         let refusal = Refusal::new(reason).with("cancelled_at", promised.to_string());
         refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
     };
-    if done {
+    if has_result {
         return Err(Refusal::new(Reason::AlreadySigned).with("detail", "the signature already exists"));
     }
     if deciders.saturating_sub(released) < needed {
@@ -186,7 +187,7 @@ async fn store_cancellation(
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
     // The machine that previously ran this node may have released its part of the result.
     let released_before_sync =
-        ctx.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
+        ctx.store.inherited_request((tenant, &request))?.is_some_and(|inherited| inherited.may_be_signed());
     Ok(if released || released_before_sync { CancelResponse::Released } else { CancelResponse::Promised })
 }
 
@@ -213,9 +214,9 @@ fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation)
 async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     let holders = key_holders(ctx, cancellation).await?;
     let bundle = ctx.bundle();
-    let votes = match KeyRetirement::of(cancellation.action) {
+    let votes = match KeyRetirement::from_action(cancellation.action) {
         Some(_) => RetirementCertificate::votes_needed(bundle.roster()),
-        None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::of(bundle.roster()).votes(),
+        None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::for_roster(bundle.roster()).votes(),
         None => return Ok(holders),
     };
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
@@ -227,9 +228,9 @@ async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(V
 
 /// As `deciders`, for a request that uses a key.
 async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    if let Some(held) = ctx.hsm_keys.get(&cancellation.key) {
-        let own = held.record.tenant == cancellation.tenant;
-        return if own { Ok((vec![held.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };
+    if let Some(entry) = ctx.hsm_keys.get(&cancellation.key) {
+        let is_same_tenant = entry.record.tenant == cancellation.tenant;
+        return if is_same_tenant { Ok((vec![entry.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };
     }
     for peer in ctx.peers.by_reachability() {
         if let Some((record, _)) = request::get_or_fetch_key(ctx, &peer, &cancellation.key).await {
@@ -253,7 +254,7 @@ async fn collect_responses(
     ctx: &Arc<Pipeline>,
     envelope: &Envelope,
     cancellation: &Cancellation,
-    own: CancelResponse,
+    own_response: CancelResponse,
 ) -> Vec<(NodeName, CancelResponse)> {
     let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
         let (ctx, request) = (ctx.clone(), announcement_of(envelope));
@@ -272,7 +273,7 @@ async fn collect_responses(
         }
     });
     let mut all: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
-    all.push((ctx.name().clone(), own));
+    all.push((ctx.name().clone(), own_response));
     tracing::debug!(request = %cancellation.request_id, answers = all.len(), "collected responses to a cancellation");
     all
 }

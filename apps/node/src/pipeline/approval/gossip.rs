@@ -38,13 +38,13 @@ pub async fn announce_to_all(ctx: &Arc<Pipeline>, name: &RequestName) {
 }
 
 /// Sends a result to other nodes in the background. Each verifies it independently.
-pub fn broadcast_result(ctx: &Arc<Pipeline>, to: Audience, opened: &VerifiedIntent, bytes: &[u8]) {
-    send_to_each(ctx, peers_in(ctx, to), &result_out(ctx, opened, bytes));
+pub fn broadcast_result(ctx: &Arc<Pipeline>, to: Audience, verified: &VerifiedIntent, bytes: &[u8]) {
+    send_to_each(ctx, peers_in(ctx, to), &result_out(ctx, verified, bytes));
 }
 
 /// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
-pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, opened: &VerifiedIntent, bytes: &[u8]) {
-    let (ctx, member, request) = (ctx.clone(), member.clone(), result_out(ctx, opened, bytes));
+pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, verified: &VerifiedIntent, bytes: &[u8]) {
+    let (ctx, member, request) = (ctx.clone(), member.clone(), result_out(ctx, verified, bytes));
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
     let task = tokio::spawn(async move {
@@ -65,8 +65,8 @@ fn peers_in(ctx: &Pipeline, audience: Audience) -> Vec<NodeName> {
     peers
 }
 
-fn result_out(ctx: &Pipeline, opened: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
-    let intent = Some(wire::envelope_out(opened.envelope()));
+fn result_out(ctx: &Pipeline, verified: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
+    let intent = Some(wire::envelope_out(verified.envelope()));
     v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: ctx.last_log_entry() }
 }
 
@@ -154,23 +154,24 @@ pub async fn on_announcement(
         return Ok((cancel::on_cancellation(ctx, &wire::envelope_in(request.cancelled)?).await?, None));
     }
     let envelope = wire::envelope_in(request.intent)?;
-    let opened = request::content::verify_with_content(ctx, envelope, &Origin::Peer(from.clone())).await?;
-    let intent = opened.intent();
+    let verified = request::content::verify_with_content(ctx, envelope, &Origin::Peer(from.clone())).await?;
+    let intent = verified.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;
-    if let Some(result) = request::stored_result(ctx, &opened)? {
+    if let Some(result) = request::stored_result(ctx, &verified)? {
         // Only the token domain's home node knows the result of a card request.
         let has_other_home =
             ctx.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *ctx.name());
         // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
-        let is_certified = KeyRetirement::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
+        let is_certified =
+            KeyRetirement::from_action(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
         let result = if has_other_home || is_certified { Vec::new() } else { result };
         return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);
     let owner = NodeName::parse(&request.owner).ok().filter(|owner| ctx.bundle().roster().node(owner).is_some());
     let accept = async {
-        let decoded = decode(ctx, opened.clone(), &from).await?;
+        let decoded = decode(ctx, verified.clone(), &from).await?;
         accept_pending(ctx, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
     };
     // A restarted witness fetches the key here from the announcing peer, because the node that the client called may be
@@ -208,7 +209,7 @@ async fn accept_pending(
     from: &NodeName,
     owner: &NodeName,
 ) -> Result<bool, Refusal> {
-    let intent = decoded.opened().intent();
+    let intent = decoded.verified().intent();
     let _lock = ctx.approvals.write_lock().await;
     if pending_row(ctx, &intent.tenant, intent.request_id)?.is_some() {
         return Ok(false);

@@ -66,11 +66,11 @@ pub async fn list_pending(ctx: &Arc<Pipeline>, tenant: &Tenant) -> Result<Vec<v1
 /// `STORAGE`, `TAMPERED`.
 pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
-    let (mut past, at) = (ctx.store.pending_approvals()?, now());
+    let (mut newly_expired, at) = (ctx.store.pending_approvals()?, now());
     let mut rows = ctx.store.ended_approvals(tenant)?;
-    past.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
-    past.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
-    rows.extend(past);
+    newly_expired.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
+    newly_expired.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
+    rows.extend(newly_expired);
     let mut all = Vec::new();
     for row in rows {
         let request = ctx.store.request(&row.tenant, &row.request)?;
@@ -164,10 +164,10 @@ fn pending_out(
     approvals: &[ApprovalRow],
 ) -> v1::PendingRequest {
     // Use one bundle throughout: another may become active meanwhile.
-    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), ctx.bundle(), now());
+    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.verified().intent(), ctx.bundle(), now());
     let summary = query.summary(&bundle);
     let valid = query.valid_approvals(&bundle, approvals, now);
-    let counts = |row: &&ApprovalRow| {
+    let is_counted = |row: &&ApprovalRow| {
         let envelope = tally_signer::approval::envelope_of(row);
         row.verdict == Verdict::Reject || envelope.is_some_and(|e| valid.contains(&e))
     };
@@ -188,7 +188,7 @@ fn pending_out(
         request_id: intent.request_id.0.to_vec(),
         client: intent.client.to_string(),
         key: intent.key.to_string(),
-        intent_digest: decoded.opened().digest().0.to_vec(),
+        intent_digest: decoded.verified().digest().0.to_vec(),
         bundle_digest: bundle.digest().0.to_vec(),
         summary: summary.text,
         summary_digest: summary.digest.0.to_vec(),
@@ -198,7 +198,7 @@ fn pending_out(
         state: state.into(),
         reason,
         needs: needs.iter().map(need).collect(),
-        said: approvals.iter().filter(counts).map(decision_out).collect(),
+        said: approvals.iter().filter(is_counted).map(decision_out).collect(),
         approvers: approvers.into_iter().map(|(name, keys)| approver(&name, &keys)).collect(),
         limit: blocker.limit,
         room_at_ms: blocker.available_at.map_or(0, |at| at.0),

@@ -54,7 +54,7 @@ const PAUSE_MS: std::ops::Range<u64> = 20..160;
 /// `CONTENTION` when other requests won every attempt; or a voter's reason for refusing.
 pub async fn certify(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     work: &HomeWork,
     home_facts: Option<FactsFromHome>,
 ) -> Result<Clearance, Refusal> {
@@ -62,11 +62,11 @@ pub async fn certify(
         return Ok(clearance);
     }
     let mut budget_search = budget_search(ctx, work);
-    let mut last = Refusal::from(Reason::Contention);
+    let mut last_error = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
-        let outcome = match reserve(ctx, opened, work, &budget_search).await {
-            Ok((reservation, own)) => {
-                collect_votes(ctx, opened, reservation, own, work.approvals(), home_facts).await?
+        let outcome = match reserve(ctx, verified, work, &budget_search).await {
+            Ok((reservation, own_vote)) => {
+                collect_votes(ctx, verified, reservation, own_vote, work.approvals(), home_facts).await?
             }
             // Another request on this node has reserved the same ranges first.
             Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
@@ -75,12 +75,12 @@ pub async fn certify(
         match outcome {
             VoteRound::Cleared(clearance) => return Ok(*clearance),
             VoteRound::Conflict(conflicts) => budget_search.note_conflicts(&conflicts),
-            VoteRound::Retry(refusal) => last = refusal,
+            VoteRound::Retry(refusal) => last_error = refusal,
         }
         let pause = fresh_rng().random_range(PAUSE_MS);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Starts the search for budget in this node's own part of each limit bucket. Two home nodes that started at the same
@@ -89,15 +89,15 @@ fn budget_search(ctx: &Pipeline, work: &HomeWork) -> BudgetSearch {
     let bundle = ctx.bundle();
     let nodes = &bundle.roster().nodes;
     let number = nodes.iter().position(|n| n.name == *ctx.name()).unwrap_or(0);
-    let [number, of] = [number, nodes.len()].map(|n| u8::try_from(n).unwrap_or(u8::MAX));
-    BudgetSearch::new(work.charges()).starting_in(Partition { index: number, count: of })
+    let [number, node_count] = [number, nodes.len()].map(|n| u8::try_from(n).unwrap_or(u8::MAX));
+    BudgetSearch::new(work.charges()).starting_in(Partition { index: number, count: node_count })
 }
 
 /// Logs the denial if a limit is exhausted or the key is frozen or retired. Other reasons for missing votes are
 /// transient and do not count as decisions.
 pub async fn log_refusal(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: Origin,
     refusal: Refusal,
     work: &HomeWork,
@@ -105,9 +105,9 @@ pub async fn log_refusal(
     match refusal.reason {
         Reason::VelocityLimit => {
             let buckets = usage::after_own_refusal(ctx, &work.claimant(), work.charges(), &refusal);
-            decisions::log_refusal_with_usage(ctx, opened, origin, refusal, buckets).await
+            decisions::log_refusal_with_usage(ctx, verified, origin, refusal, buckets).await
         }
-        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(ctx, opened, origin, refusal).await,
+        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(ctx, verified, origin, refusal).await,
         _ => refusal,
     }
 }
@@ -118,13 +118,13 @@ pub async fn log_refusal(
 /// As [`decisions::log_permit_with_usage`].
 pub async fn log_permit(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
     let usage = || usage::current(ctx, &work.claimant(), work.charges());
-    decisions::log_permit_with_usage(ctx, opened, origin, &work.task().rule, summary, Vec::new(), usage).await
+    decisions::log_permit_with_usage(ctx, verified, origin, &work.task().rule, summary, Vec::new(), usage).await
 }
 
 /// Logs that the limits have budget again, if the request's last audit log entry says that they had none.
@@ -133,13 +133,13 @@ pub async fn log_permit(
 /// `STORAGE`.
 pub async fn log_budget_available(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: &Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
     let usage = || usage::current(ctx, &work.claimant(), work.charges());
-    decisions::log_budget_available(ctx, opened, origin, &work.task().rule, || summary.to_owned(), usage).await
+    decisions::log_budget_available(ctx, verified, origin, &work.task().rule, || summary.to_owned(), usage).await
 }
 
 /// How a round of votes ended.
@@ -156,43 +156,43 @@ enum VoteRound {
 /// collide.
 async fn reserve(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     work: &HomeWork,
     budget_search: &BudgetSearch,
 ) -> Result<(HomeReservation, SignedMessage), Refusal> {
     let _search_guard = ctx.budget_search.lock().await;
-    let holder = work.claimant();
-    let ranges = match limits::find_budget(ctx, &holder, budget_search)? {
+    let claimant = work.claimant();
+    let ranges = match limits::find_budget(ctx, &claimant, budget_search)? {
         Ok(ranges) => ranges.ok_or(Reason::Bug)?,
-        Err(full) => return Err(limits::refuse_exhausted(ctx, &holder, work.charges(), full)?),
+        Err(full) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), full)?),
     };
-    limits::conflicts_of(ctx, &holder, &ranges)?;
-    let attempts = ctx.store.attempts(&work.task().tenant, &holder.request)?;
+    limits::conflicts_of(ctx, &claimant, &ranges)?;
+    let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
     let (vote, mut batch) = reservation.vote(&ctx.boot, now());
     batch.writes.extend(limits::home_bucket_name_writes(ctx, work));
     let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(ctx, unless_frozen(batch, &opened.intent().key)).await?;
+    commit(ctx, unless_frozen(batch, &verified.intent().key)).await?;
     Ok((reservation, vote))
 }
 
 /// Asks all other nodes for their votes, until there are enough or too many have refused.
 async fn collect_votes(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     reservation: HomeReservation,
-    own: SignedMessage,
+    own_vote: SignedMessage,
     approvals: &[Envelope],
     home_facts: Option<FactsFromHome>,
 ) -> Result<VoteRound, Refusal> {
     let request = v1::VoteRequest {
         told: home_facts.map(home_facts_out),
-        ..limits::vote_request(ctx, opened.envelope(), approvals, reservation.body().to_bytes())
+        ..limits::vote_request(ctx, verified.envelope(), approvals, reservation.body().to_bytes())
     };
     let bundle = ctx.bundle();
     let roster = bundle.roster();
-    let mut ballot = reservation.ballot(own, roster.into());
+    let mut ballot = reservation.ballot(own_vote, roster.into());
     let voters = ballot.missing_voters();
     let (fenced, eligible): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| ctx.peers.status(v).fenced);
     let (sender, mut inbox) = mpsc::channel(eligible.len().max(1));
@@ -218,7 +218,7 @@ async fn collect_votes(
         return refused.outcome();
     }
     let Ok(certified) = ballot.close(now()) else { return Ok(VoteRound::Retry(Reason::Contention.into())) };
-    commit(ctx, unless_frozen(certified.batch(&ctx.boot, now()), &opened.intent().key)).await?;
+    commit(ctx, unless_frozen(certified.batch(&ctx.boot, now()), &verified.intent().key)).await?;
     Ok(VoteRound::Cleared(Box::new(certified.into_clearance())))
 }
 
@@ -227,24 +227,30 @@ struct Refusals {
     quorum_possible: bool,
     unreachable: Vec<NodeName>,
     refusal: Option<Refusal>,
-    unready: bool,
+    voter_lacks_key: bool,
     conflicts: Vec<BucketConflict>,
 }
 
 impl Default for Refusals {
     fn default() -> Self {
-        Self { quorum_possible: true, unreachable: Vec::new(), refusal: None, unready: false, conflicts: Vec::new() }
+        Self {
+            quorum_possible: true,
+            unreachable: Vec::new(),
+            refusal: None,
+            voter_lacks_key: false,
+            conflicts: Vec::new(),
+        }
     }
 }
 
 impl Refusals {
     fn add(&mut self, ballot: &mut HomeBallot, voter: NodeName, refusal: Refusal, conflicts: Vec<BucketConflict>) {
-        self.quorum_possible = ballot.refuse(voter.clone());
+        self.quorum_possible = ballot.record_refusal(voter.clone());
         self.conflicts.extend(conflicts);
         match refusal.reason {
             Reason::Voters => {
                 // The voter may not yet know a key that was just created.
-                self.unready |= matches!(
+                self.voter_lacks_key |= matches!(
                     refusal.voter_reason(),
                     Some(Reason::KeyNotFound | Reason::DomainNotFound | Reason::KeyNotActive)
                 );
@@ -269,7 +275,7 @@ impl Refusals {
         match self.refusal {
             Some(refusal) if refusal.reason == Reason::Contention => Ok(VoteRound::Retry(refusal)),
             Some(refusal) => Err(refusal),
-            None if self.unready => Ok(VoteRound::Retry(unreachable())),
+            None if self.voter_lacks_key => Ok(VoteRound::Retry(unreachable())),
             None => Err(unreachable()),
         }
     }
@@ -282,28 +288,28 @@ impl Refusals {
 pub async fn vote(
     ctx: &Arc<Pipeline>,
     home: &NodeName,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     proposed: &VoteBody,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<v1::VoteResponse, Refusal> {
     let origin = Origin::Peer(home.clone());
-    let admitted = admitted(ctx, opened, home_facts)
+    let admitted = admitted(ctx, verified, home_facts)
         .and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
     let (reservation, work, summary) = match admitted {
         Ok(admitted) => admitted,
-        Err(refusal) => return Err(decisions::log_refusal(ctx, opened, origin, refusal).await),
+        Err(refusal) => return Err(decisions::log_refusal(ctx, verified, origin, refusal).await),
     };
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
     let conflicts = limits::conflicts_of(ctx, &work.claimant(), ranges)?;
     if !conflicts.is_empty() {
         return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None });
     }
-    log_permit(ctx, opened, origin, &work, &summary).await?;
-    approval::store_approvals(ctx, opened, work.approvals()).await?;
+    log_permit(ctx, verified, origin, &work, &summary).await?;
+    approval::store_approvals(ctx, verified, work.approvals()).await?;
     let (vote, mut batch) = reservation.vote(&ctx.boot, now());
     batch.writes.extend(limits::home_bucket_name_writes(ctx, &work));
     let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(ctx, unless_rejected(unless_frozen(batch, &opened.intent().key), opened.intent())).await?;
+    commit(ctx, unless_rejected(unless_frozen(batch, &verified.intent().key), verified.intent())).await?;
     let vote = Some(wire::signed_message_out(&vote));
     Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: ctx.last_log_entry() })
 }
@@ -312,46 +318,46 @@ pub async fn vote(
 /// home node does for a client has a match arm here.
 fn admitted(
     ctx: &Pipeline,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
-    match opened.intent().action {
-        Action::Sign => admit_signature(ctx, opened),
-        action if WrapKind::of(action).is_some() => admit_wrapping(ctx, opened, home_facts),
+    match verified.intent().action {
+        Action::Sign => admit_signature(ctx, verified),
+        action if WrapKind::of(action).is_some() => admit_wrapping(ctx, verified, home_facts),
         Action::Tokenize | Action::TokenizeMany | Action::Reveal | Action::RevealMany | Action::SearchToken => {
-            admit_cards(ctx, opened)
+            admit_cards(ctx, verified)
         }
         _ => Err(Refusal::new(Reason::Malformed).with("field", "action")),
     }
 }
 
-fn admit_signature(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
-    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*held.record, held.state()), ctx.freezes.ledger());
-    let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &freezes, &ctx.bundle(), now())?;
+fn admit_signature(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
+    let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
+    let (key, freezes) = ((&*entry.record, entry.state()), ctx.freezes.ledger());
+    let permit = admit_hsm_sign(verified.clone(), key, &entry.record.home, &freezes, &ctx.bundle(), now())?;
     let summary = permit.summary(&ctx.bundle());
     Ok((permit.into_work(), summary))
 }
 
 fn admit_wrapping(
     ctx: &Pipeline,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
-    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*held.record, held.state()), ctx.freezes.ledger());
-    let work = admit_wrap_as_voter(opened, key, &freezes, home_facts_in(home_facts)?, &ctx.bundle(), now())?;
-    Ok((work, describe(opened.intent()).unwrap_or_default()))
+    let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
+    let (key, freezes) = ((&*entry.record, entry.state()), ctx.freezes.ledger());
+    let work = admit_wrap_as_voter(verified, key, &freezes, home_facts_in(home_facts)?, &ctx.bundle(), now())?;
+    Ok((work, describe(verified.intent()).unwrap_or_default()))
 }
 
-fn admit_cards(ctx: &Pipeline, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
-    let held = ctx.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
+fn admit_cards(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
+    let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::DomainNotFound)?;
     let freezes = ctx.freezes.ledger();
     // Only the home node knows whether the domain is suspended, and it asks for votes only if it is not.
     let domain_state = Some(DomainState::Active);
-    let domain = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
-    let permit = admit_token(opened.clone(), domain, false, &held.record.home, &ctx.bundle(), now())?;
-    Ok((permit.into_work(), tokens::describe(opened.intent()).unwrap_or_default()))
+    let domain = DomainView { record: &entry.record, state: entry.state(), domain_state, freezes: &freezes };
+    let permit = admit_token(verified.clone(), domain, false, &entry.record.home, &ctx.bundle(), now())?;
+    Ok((permit.into_work(), tokens::describe(verified.intent()).unwrap_or_default()))
 }
 
 fn home_facts_out(home_facts: FactsFromHome) -> v1::ToldByHome {

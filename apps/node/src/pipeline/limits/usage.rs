@@ -11,10 +11,10 @@ use tally_signer::reservations::{self, BudgetSearch, FreeBudget};
 
 /// Returns the usage of the limit buckets that a permitted request is charged to. An unreadable bucket is skipped,
 /// because the usage only explains the decision, and enforcement reads the bucket again.
-pub fn current(ctx: &Pipeline, holder: &Claimant, charges: &[Charge]) -> Vec<BucketSnapshot> {
+pub fn current(ctx: &Pipeline, claimant: &Claimant, charges: &[Charge]) -> Vec<BucketSnapshot> {
     let at = now();
     let one = |charge: &Charge| {
-        ctx.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, holder, state, &[], at)).ok()
+        ctx.with_ledger(charge.bucket, |state| reservations::bucket_usage(charge, claimant, state, &[], at)).ok()
     };
     charges.iter().filter_map(one).collect()
 }
@@ -22,36 +22,36 @@ pub fn current(ctx: &Pipeline, holder: &Claimant, charges: &[Charge]) -> Vec<Buc
 /// Returns the usage of a request's limit buckets, and the time at which each exhausted one has budget again.
 pub fn with_available_times(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     charges: &[Charge],
     at: UnixMillis,
 ) -> Vec<BucketSnapshot> {
-    charges.iter().filter_map(|charge| bucket_usage(ctx, holder, charge, &[], at)).collect()
+    charges.iter().filter_map(|charge| bucket_usage(ctx, claimant, charge, &[], at)).collect()
 }
 
 /// Returns the usage of a request's limit buckets after a denial, including the reservations that voters have reported.
 pub fn after_refusal(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     charges: &[Charge],
     search: &BudgetSearch,
     refusal: &Refusal,
 ) -> Vec<BucketSnapshot> {
     let at = now();
-    let one = |charge: &Charge| bucket_usage(ctx, holder, charge, search.reported(charge.bucket), at);
+    let one = |charge: &Charge| bucket_usage(ctx, claimant, charge, search.reported(charge.bucket), at);
     mark_exhausted(charges.iter().filter_map(one).collect(), refusal, at)
 }
 
 fn bucket_usage(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     charge: &Charge,
     reported: &[Interval],
     at: UnixMillis,
 ) -> Option<BucketSnapshot> {
     let usage = |state: &BucketLedger, budget: &mut FreeBudget| BucketSnapshot {
-        used: reservations::bucket_usage(charge, holder, state, reported, at).used,
-        ..reservations::usage_with_forecast(charge, holder, state, budget, at)
+        used: reservations::bucket_usage(charge, claimant, state, reported, at).used,
+        ..reservations::usage_with_forecast(charge, claimant, state, budget, at)
     };
     ctx.with_budget(charge, at, usage).ok()
 }
@@ -59,12 +59,12 @@ fn bucket_usage(
 /// As `after_refusal`, for work that this node does alone.
 pub fn after_own_refusal(
     ctx: &Pipeline,
-    holder: &Claimant,
+    claimant: &Claimant,
     charges: &[Charge],
     refusal: &Refusal,
 ) -> Vec<BucketSnapshot> {
     let at = now();
-    mark_exhausted(with_available_times(ctx, holder, charges, at), refusal, at)
+    mark_exhausted(with_available_times(ctx, claimant, charges, at), refusal, at)
 }
 
 /// Marks the limit named in the denial as exhausted, even if this node sees free budget. Other nodes may know of more

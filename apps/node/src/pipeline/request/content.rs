@@ -35,38 +35,39 @@ pub async fn verify_with_content(
     envelope: Envelope,
     from: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
-    let opened = admit::verify_intent(&ctx.bundle(), envelope)?;
-    let intent = opened.intent();
+    let verified = admit::verify_intent(&ctx.bundle(), envelope)?;
+    let intent = verified.intent();
     if matches!(from, Origin::Client(caller) if *caller != intent.client) {
         return Err(Reason::UnknownClient.into());
     }
-    let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
-    offload_if(ctx, true, Box::pin(attach(ctx, opened, content_ref, id, from))).await
+    let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(verified) };
+    offload_if(ctx, true, Box::pin(attach(ctx, verified, content_ref, id, from))).await
 }
 
 async fn attach(
     ctx: &Arc<Pipeline>,
-    opened: VerifiedIntent,
+    verified: VerifiedIntent,
     content_ref: ContentRef,
     id: ContentId,
     from: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
     if ctx.store.content_entry(&id)?.is_none() {
-        check_edition(opened.edition())?;
+        check_edition(verified.edition())?;
         match from {
             // The client is redirected to the key's home node, and this node stores nothing of the request.
-            Origin::Client(_) if has_other_home(ctx, opened.intent()) => {
+            Origin::Client(_) if has_other_home(ctx, verified.intent()) => {
                 ctx.contents.remove(id);
-                return Ok(opened);
+                return Ok(verified);
             }
             Origin::Client(_) => log(ctx, id, || ctx.contents.uploaded(id)).await?,
             Origin::Peer(peer) => fetch(ctx, peer.clone(), content_ref, id).await?,
         }
     }
-    opened.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
+    verified.with_content(read(ctx, content_ref, id)?).map_err(|_| Reason::Tampered.into())
 }
 
-/// Refuses detached content under bundle edition 1, because some nodes may then run a software version that does not support it.
+/// Refuses detached content under bundle edition 1, because some nodes may then run a software version that does not
+/// support it.
 ///
 /// # Errors
 /// `OVERSIZED`.
@@ -77,7 +78,9 @@ pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
 }
 
 fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {
-    ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *ctx.name())
+    ctx.hsm_keys
+        .get_for_tenant(&intent.tenant, &intent.key)
+        .is_some_and(|key_entry| key_entry.record.home != *ctx.name())
 }
 
 /// Returns a copy of an intent with its detached content attached, for a policy query, or `None` if no content is
@@ -157,7 +160,8 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
         // The client cannot fix this, so report this node as temporarily unavailable.
         let unavailable = |reason: Reason| {
             tracing::warn!(%peer, reason = reason.as_str(), "cannot fetch a request's content");
-            Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}; retry with the same request ID"))
+            Refusal::new(Reason::Signers)
+                .with("detail", format!("the content did not arrive from {peer}; retry with the same request ID"))
         };
         let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {

@@ -38,9 +38,9 @@ pub async fn verify_intent(
 ) -> Result<(VerifiedIntent, Origin), Refusal> {
     let origin = Origin::Client(caller);
     match verify_with_content(ctx, envelope.clone(), &origin).await {
-        Ok(opened) => {
-            tracing::Span::current().record("request", opened.intent().request_id.to_string());
-            Ok((opened, origin))
+        Ok(verified) => {
+            tracing::Span::current().record("request", verified.intent().request_id.to_string());
+            Ok((verified, origin))
         }
         Err(refusal) => Err(refuse_unverified(ctx, &envelope, origin, refusal).await),
     }
@@ -76,15 +76,15 @@ pub async fn refuse_unverified(ctx: &Arc<Pipeline>, envelope: &Envelope, from: O
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_permit_with_usage(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     rule: &str,
     summary: &str,
     extra_writes: Vec<Write>,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    let batch = permit_batch(ctx, opened, from.clone(), rule, summary, extra_writes, limits);
-    commit_permit(ctx, opened, from, rule, batch).await
+    let batch = permit_batch(ctx, verified, from.clone(), rule, summary, extra_writes, limits);
+    commit_permit(ctx, verified, from, rule, batch).await
 }
 
 /// Commits a write batch that contains a [`permit_batch`]. Logs the conflict if the store rejects it.
@@ -93,18 +93,18 @@ pub async fn log_permit_with_usage(
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
 pub async fn commit_permit(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     rule: &str,
     batch: WriteBatch,
 ) -> Result<(), Refusal> {
     match commit(ctx, batch).await {
         Ok(_) => {
-            note_permit(ctx, opened, rule);
+            note_permit(ctx, verified, rule);
             Ok(())
         }
         Err(changed) if changed.reason == Reason::BundleMismatch => Err(changed),
-        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
+        Err(conflict) => Err(log_conflict(ctx, verified, from, conflict).await),
     }
 }
 
@@ -113,26 +113,26 @@ pub async fn commit_permit(
 /// log is not logged again.
 pub fn permit_batch(
     ctx: &Pipeline,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     rule: &str,
     summary: &str,
     extra_writes: Vec<Write>,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> WriteBatch {
-    let writes = std::iter::once(reserve_id(opened)).chain(extra_writes).collect();
-    let log_entries = match ctx.logged_decisions.is_new(opened, &Decision::of(opened, Ok(rule))) {
-        true => log_entries(ctx, opened, from, Ok(rule), summary, limits()),
+    let writes = std::iter::once(reserve_id(verified)).chain(extra_writes).collect();
+    let log_entries = match ctx.logged_decisions.is_new(verified, &Decision::of(verified, Ok(rule))) {
+        true => log_entries(ctx, verified, from, Ok(rule), summary, limits()),
         false => Vec::new(),
     };
-    while_bundle_active(WriteBatch { writes, log_entries }, opened.bundle())
+    while_bundle_active(WriteBatch { writes, log_entries }, verified.bundle())
 }
 
 /// Remembers that a permit is in the log.
-fn note_permit(ctx: &Pipeline, opened: &VerifiedIntent, rule: &str) {
-    let permit = Decision::of(opened, Ok(rule));
-    if ctx.logged_decisions.is_new(opened, &permit) {
-        ctx.logged_decisions.record(opened, permit);
+fn note_permit(ctx: &Pipeline, verified: &VerifiedIntent, rule: &str) {
+    let permit = Decision::of(verified, Ok(rule));
+    if ctx.logged_decisions.is_new(verified, &permit) {
+        ctx.logged_decisions.record(verified, permit);
     }
 }
 
@@ -143,37 +143,37 @@ fn note_permit(ctx: &Pipeline, opened: &VerifiedIntent, rule: &str) {
 /// `STORAGE`.
 pub async fn log_budget_available(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: &Origin,
     rule: &str,
     summary: impl FnOnce() -> String,
     limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    if !ctx.logged_decisions.last_hit_limit(opened) {
+    if !ctx.logged_decisions.last_hit_limit(verified) {
         return Ok(());
     }
-    let log_entries = log_entries(ctx, opened, from.clone(), Ok(rule), &summary(), limits());
-    commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await?;
-    ctx.logged_decisions.record(opened, Decision::of(opened, Ok(rule)));
+    let log_entries = log_entries(ctx, verified, from.clone(), Ok(rule), &summary(), limits());
+    commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, verified.bundle())).await?;
+    ctx.logged_decisions.record(verified, Decision::of(verified, Ok(rule)));
     Ok(())
 }
 
 /// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
 /// denial, or the error that prevented logging it.
-pub async fn log_refusal(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
-    log_refusal_with_usage(ctx, opened, from, refusal, Vec::new()).await
+pub async fn log_refusal(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
+    log_refusal_with_usage(ctx, verified, from, refusal, Vec::new()).await
 }
 
 /// Like [`log_refusal`], for a request that exceeds a velocity limit. `limits` is the usage to log.
 pub async fn log_refusal_with_usage(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     refusal: Refusal,
     limits: Vec<BucketSnapshot>,
 ) -> Refusal {
     let refusal = clocks::with_diagnosis(ctx, refusal, &from);
-    let intent = opened.intent();
+    let intent = verified.intent();
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
     count_refusal(ctx, &refusal, &from);
     let refuse = Write::Refuse {
@@ -182,19 +182,19 @@ pub async fn log_refusal_with_usage(
         reason: refusal.reason.as_str().into(),
         at: now(),
     };
-    let decision = Decision::of(opened, Err(&refusal));
-    let log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
-        true => log_entries(ctx, opened, from.clone(), Err(&refusal), &summary(ctx, opened), limits),
+    let decision = Decision::of(verified, Err(&refusal));
+    let log_entries = match ctx.logged_decisions.is_new(verified, &decision) {
+        true => log_entries(ctx, verified, from.clone(), Err(&refusal), &summary(ctx, verified), limits),
         false => Vec::new(),
     };
-    let batch = WriteBatch { writes: vec![reserve_id(opened), refuse], log_entries };
-    match commit(ctx, while_bundle_active(batch, opened.bundle())).await {
+    let batch = WriteBatch { writes: vec![reserve_id(verified), refuse], log_entries };
+    match commit(ctx, while_bundle_active(batch, verified.bundle())).await {
         Ok(_) => {
-            ctx.logged_decisions.record(opened, decision);
+            ctx.logged_decisions.record(verified, decision);
             refusal
         }
         Err(changed) if changed.reason == Reason::BundleMismatch => changed,
-        Err(conflict) => log_conflict(ctx, opened, from, conflict).await,
+        Err(conflict) => log_conflict(ctx, verified, from, conflict).await,
     }
 }
 
@@ -204,9 +204,9 @@ fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &Origin) {
     let bundle = ctx.bundle();
     let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
     let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
-    let decided = limit.or_else(rule).unwrap_or_default();
+    let rule_label = limit.or_else(rule).unwrap_or_default();
     let from = if matches!(from, Origin::Client(_)) { "client" } else { "peer" };
-    ctx.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
+    ctx.metrics.count(&REFUSALS, &[refusal.reason.as_str(), rule_label, from]);
 }
 
 /// Logs that a request is pending approval, and commits `batch`, which stores it as pending. The caller returns
@@ -216,24 +216,24 @@ fn count_refusal(ctx: &Pipeline, refusal: &Refusal, from: &Origin) {
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_pending(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     missing: &Refusal,
     batch: WriteBatch,
 ) -> Result<(), Refusal> {
-    let writes = std::iter::once(reserve_id(opened)).chain(batch.writes).collect();
-    let decision = Decision::of(opened, Err(missing));
-    let mut log_entries = match ctx.logged_decisions.is_new(opened, &decision) {
-        true => log_entries(ctx, opened, from.clone(), Err(missing), &summary(ctx, opened), Vec::new()),
+    let writes = std::iter::once(reserve_id(verified)).chain(batch.writes).collect();
+    let decision = Decision::of(verified, Err(missing));
+    let mut log_entries = match ctx.logged_decisions.is_new(verified, &decision) {
+        true => log_entries(ctx, verified, from.clone(), Err(missing), &summary(ctx, verified), Vec::new()),
         false => Vec::new(),
     };
     log_entries.extend(batch.log_entries);
     match commit(ctx, WriteBatch { writes, log_entries }).await {
         Ok(()) => {
-            ctx.logged_decisions.record(opened, decision);
+            ctx.logged_decisions.record(verified, decision);
             Ok(())
         }
-        Err(conflict) => Err(log_conflict(ctx, opened, from, conflict).await),
+        Err(conflict) => Err(log_conflict(ctx, verified, from, conflict).await),
     }
 }
 
@@ -251,41 +251,41 @@ pub async fn log_expired(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Resul
 }
 
 /// The summary of a refused request, as far as this node can decode it.
-fn summary(ctx: &Pipeline, opened: &VerifiedIntent) -> String {
-    if let Some(text) = wrap::describe(opened.intent()).or_else(|| tokens::describe(opened.intent())) {
+fn summary(ctx: &Pipeline, verified: &VerifiedIntent) -> String {
+    if let Some(text) = wrap::describe(verified.intent()).or_else(|| tokens::describe(verified.intent())) {
         return text;
     }
-    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
-        return operation.summary(opened.intent(), &ctx.bundle());
+    if let Ok(operation) = ctx.with_key(&verified.intent().key, |key| ChangeShares::read(verified.intent(), key)) {
+        return operation.summary(verified.intent(), &ctx.bundle());
     }
-    if let Ok(operation) = ctx.with_key(&opened.intent().key, |key| RetirementRequest::read(opened.intent(), key)) {
-        return operation.summary(opened.intent(), &ctx.bundle());
+    if let Ok(operation) = ctx.with_key(&verified.intent().key, |key| RetirementRequest::read(verified.intent(), key)) {
+        return operation.summary(verified.intent(), &ctx.bundle());
     }
-    if let Some(held) = ctx.hsm_keys.get(&opened.intent().key) {
-        let subject = hsm_sign::subject(opened.clone(), &held.record, held.state());
+    if let Some(entry) = ctx.hsm_keys.get(&verified.intent().key) {
+        let subject = hsm_sign::subject(verified.clone(), &entry.record, entry.state());
         return subject.map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default();
     }
-    let held = ctx.keys.get(&opened.intent().key);
-    let key = held.as_ref().map(|h| (&*h.record, h.state));
-    admit::subject(opened.clone(), key).map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default()
+    let entry = ctx.keys.get(&verified.intent().key);
+    let key = entry.as_ref().map(|h| (&*h.record, h.state));
+    admit::subject(verified.clone(), key).map(|s| tally_policy::summary(&ctx.bundle(), s.facts())).unwrap_or_default()
 }
 
 /// Logs that a request ID could not be reserved, and returns the error.
-pub async fn log_conflict(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
-    let log_entries = log_entries(ctx, opened, from, Err(&conflict), "", Vec::new());
-    match commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await {
+pub async fn log_conflict(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
+    let log_entries = log_entries(ctx, verified, from, Err(&conflict), "", Vec::new());
+    match commit(ctx, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, verified.bundle())).await {
         Ok(_) => conflict,
         Err(storage) => storage,
     }
 }
 
 /// Returns the write that reserves a request ID for an intent.
-pub fn reserve_id(opened: &VerifiedIntent) -> Write {
-    let intent = opened.intent();
+pub fn reserve_id(verified: &VerifiedIntent) -> Write {
+    let intent = verified.intent();
     Write::ReserveId(ReserveId {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
-        intent_digest: opened.digest(),
+        intent_digest: verified.digest(),
         client: intent.client.clone(),
         key: intent.key.clone(),
         action: intent.action,
@@ -294,38 +294,38 @@ pub fn reserve_id(opened: &VerifiedIntent) -> Write {
 }
 
 /// Returns the audit log entry for a received intent.
-pub fn received(ctx: &Pipeline, opened: &VerifiedIntent, from: Origin) -> Vec<u8> {
-    ctx.log_entry(EventBody::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
+pub fn received(ctx: &Pipeline, verified: &VerifiedIntent, from: Origin) -> Vec<u8> {
+    ctx.log_entry(EventBody::IntentReceived { envelope: verified.envelope().clone(), from, digest: verified.digest() })
 }
 
 /// Returns the audit log entries for an intent that was received and permitted.
 pub fn permit_entries(
     ctx: &Pipeline,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     rule: &str,
     summary: &str,
 ) -> Vec<Vec<u8>> {
-    log_entries(ctx, opened, from, Ok(rule), summary, Vec::new())
+    log_entries(ctx, verified, from, Ok(rule), summary, Vec::new())
 }
 
 fn log_entries(
     ctx: &Pipeline,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     from: Origin,
     outcome: Result<&str, &Refusal>,
     summary: &str,
     limits: Vec<BucketSnapshot>,
 ) -> Vec<Vec<u8>> {
-    let intent = opened.intent();
+    let intent = verified.intent();
     let decided = EventBody::Decided {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
-        intent_digest: opened.digest(),
+        intent_digest: verified.digest(),
         verdict: verdict(outcome),
-        bundle: opened.bundle(),
+        bundle: verified.bundle(),
         summary: summary.chars().take(SUMMARY_MAX_CHARS).collect(),
         limits,
     };
-    vec![received(ctx, opened, from), ctx.log_entry(decided)]
+    vec![received(ctx, verified, from), ctx.log_entry(decided)]
 }

@@ -21,29 +21,29 @@ use tally_signer::request::complete;
 /// # Errors
 /// A [`Refusal`].
 pub async fn store_result(ctx: &Arc<Pipeline>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
-    let opened = verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
-    offload(ctx, opened.intent(), store(ctx, &opened, peer, request.result)).await
+    let verified = verify_forwarded(ctx, request.intent, &Origin::Peer(peer.clone())).await?;
+    offload(ctx, verified.intent(), store(ctx, &verified, peer, request.result)).await
 }
 
-async fn store(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
+async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
     let origin = Origin::Peer(peer.clone());
-    let intent = opened.intent();
+    let intent = verified.intent();
     let _guard = ctx.inflight.take(&intent.tenant, intent.request_id).await;
-    if stored_result(ctx, opened)?.is_some() {
+    if stored_result(ctx, verified)?.is_some() {
         return Ok(());
     }
-    if let Some(held) = ctx.hsm_keys.get(&intent.key) {
-        if held.is_domain() {
-            return store_card_result(ctx, opened, &peer, &held, result).await;
+    if let Some(entry) = ctx.hsm_keys.get(&intent.key) {
+        if entry.is_domain() {
+            return store_card_result(ctx, verified, &peer, &entry, result).await;
         }
-        return store_hsm_result(ctx, opened, origin, &held, &result).await;
+        return store_hsm_result(ctx, verified, origin, &entry, &result).await;
     }
-    let key = ctx.keys.get(&intent.key).map(|held| (held.record, held.state));
+    let key = ctx.keys.get(&intent.key).map(|entry| (entry.record, entry.state));
     let received = WriteBatch {
-        writes: vec![decisions::reserve_id(opened)],
-        log_entries: vec![decisions::received(ctx, opened, origin)],
+        writes: vec![decisions::reserve_id(verified)],
+        log_entries: vec![decisions::received(ctx, verified, origin)],
     };
-    let batch = member::result_batch(received, opened, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
+    let batch = member::result_batch(received, verified, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
     commit(ctx, batch).await?;
     // A node that took part in a signature made from a presignature in one call receives the result here.
     let attempts = ctx.store.attempts(&intent.tenant, &intent.request_id)?;
@@ -58,20 +58,20 @@ async fn store(ctx: &Arc<Pipeline>, opened: &VerifiedIntent, peer: NodeName, res
 /// A [`Refusal`].
 async fn store_hsm_result(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     origin: Origin,
-    held: &HsmKeyEntry,
+    entry: &HsmKeyEntry,
     result: &[u8],
 ) -> Result<(), Refusal> {
-    let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
+    let subject = hsm_sign::subject(verified.clone(), &entry.record, entry.state())?;
     let completed = hsm_sign::verify_peer_result(subject, result)?;
-    let entries = vec![decisions::received(ctx, opened, origin)];
+    let entries = vec![decisions::received(ctx, verified, origin)];
     commit(
         ctx,
-        WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries },
+        WriteBatch { writes: vec![decisions::reserve_id(verified), completed.write(now())], log_entries: entries },
     )
     .await?;
-    ctx.record_signature(&held.record.name, SigningRole::Observer);
+    ctx.record_signature(&entry.record.name, SigningRole::Observer);
     Ok(())
 }
 
@@ -81,18 +81,18 @@ async fn store_hsm_result(
 /// `PROTOCOL_VIOLATION` when the peer is not the domain's home node; `STORAGE`.
 async fn store_card_result(
     ctx: &Arc<Pipeline>,
-    opened: &VerifiedIntent,
+    verified: &VerifiedIntent,
     peer: &NodeName,
-    held: &HsmKeyEntry,
+    entry: &HsmKeyEntry,
     result: Vec<u8>,
 ) -> Result<(), Refusal> {
-    let intent = opened.intent();
-    if held.record.home != *peer || held.record.tenant != intent.tenant {
+    let intent = verified.intent();
+    if entry.record.home != *peer || entry.record.tenant != intent.tenant {
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
     }
     let done = complete(intent, result, now());
-    let entries = vec![decisions::received(ctx, opened, Origin::Peer(peer.clone()))];
-    commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries })
+    let entries = vec![decisions::received(ctx, verified, Origin::Peer(peer.clone()))];
+    commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(verified), done], log_entries: entries })
         .await
         .map(|_| ())
 }

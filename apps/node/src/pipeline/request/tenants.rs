@@ -11,8 +11,8 @@ const RESERVED_ONE_IN: usize = 2;
 
 /// The tenant that owns a key, KEK or token domain, if this node knows it.
 pub fn owner(ctx: &Pipeline, key: &KeyName) -> Option<Tenant> {
-    let threshold = ctx.keys.get(key).map(|held| held.record.tenant.clone());
-    threshold.or_else(|| ctx.hsm_keys.get(key).map(|held| held.record.tenant.clone()))
+    let threshold = ctx.keys.get(key).map(|entry| entry.record.tenant.clone());
+    threshold.or_else(|| ctx.hsm_keys.get(key).map(|entry| entry.record.tenant.clone()))
 }
 
 /// The tenants that have clients.

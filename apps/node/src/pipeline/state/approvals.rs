@@ -54,7 +54,7 @@ pub struct SigningFailure {
 
 impl SigningFailure {
     /// Extracts the reason from an error. The error's wait in seconds counts from `now`.
-    pub fn of(refusal: &Refusal, now: UnixMillis) -> Self {
+    pub fn from_refusal(refusal: &Refusal, now: UnixMillis) -> Self {
         Self {
             reason: refusal.reason.as_str().into(),
             limit: refusal.limit().map(ToString::to_string).unwrap_or_default(),

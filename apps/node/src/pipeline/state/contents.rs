@@ -126,8 +126,9 @@ impl Contents {
 fn allocate(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: usize) -> Result<Vec<u8>, Refusal> {
     let fits = |uploads: &HashMap<ContentId, Upload>| {
         let counted = |upload: &Upload| upload.size.max(COUNTED_MIN_BYTES);
-        let own: usize = uploads.values().filter(|upload| upload.client == *client).map(counted).sum();
-        own + size <= PER_CLIENT_MAX_BYTES && uploads.values().map(counted).sum::<usize>() + size <= TOTAL_MAX_BYTES
+        let client_bytes: usize = uploads.values().filter(|upload| upload.client == *client).map(counted).sum();
+        client_bytes + size <= PER_CLIENT_MAX_BYTES
+            && uploads.values().map(counted).sum::<usize>() + size <= TOTAL_MAX_BYTES
     };
     if !fits(uploads) {
         uploads.retain(|_, upload| !upload.used);

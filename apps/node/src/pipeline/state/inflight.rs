@@ -1,4 +1,5 @@
-//! A lock for each request ID. Only the task that holds it may lead the request or take part in it. Other tasks wait or fail (S-6.5).
+//! A lock for each request ID. Only the task that holds it may lead the request or take part in it. Other tasks wait or
+//! fail (S-6.5).
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -22,7 +22,7 @@ pub struct Decision {
     bundle: Digest,
     verdict: Verdict,
     approvals: Vec<Digest>,
-    missing: BTreeMap<String, String>,
+    missing_approvals: BTreeMap<String, String>,
 }
 
 struct LastDecisions {
@@ -43,7 +43,7 @@ impl Decision {
             bundle: verified.bundle(),
             verdict: verdict(outcome),
             approvals: verified.approvals().iter().map(content_digest).collect(),
-            missing,
+            missing_approvals: missing,
         }
     }
 
@@ -116,7 +116,13 @@ mod tests {
 
     fn decision(verdict: Verdict, bundle: u8, approvals: &[u8]) -> Decision {
         let approvals = approvals.iter().map(|n| Digest([*n; 32])).collect();
-        Decision { intent: Digest([1; 32]), bundle: Digest([bundle; 32]), verdict, approvals, missing: BTreeMap::new() }
+        Decision {
+            intent: Digest([1; 32]),
+            bundle: Digest([bundle; 32]),
+            verdict,
+            approvals,
+            missing_approvals: BTreeMap::new(),
+        }
     }
 
     fn refused(reason: Reason) -> Verdict {
@@ -125,19 +131,19 @@ mod tests {
 
     #[test]
     fn decision_is_logged_once_per_verdict_bundle_and_supporting_evidence() {
-        let written = LoggedDecisions::default();
+        let logged_decisions = LoggedDecisions::default();
         let permit = |bundle, approvals: &[u8]| decision(Verdict::Permitted { rule: "r".into() }, bundle, approvals);
         let full = decision(refused(Reason::VelocityLimit), 1, &[]);
         let log_if_new = |n: u8, decision: &Decision| {
-            let is_new = written.is_new_for(&name(n), decision);
+            let is_new = logged_decisions.is_new_for(&name(n), decision);
             if is_new {
-                written.record_for(name(n), decision.clone());
+                logged_decisions.record_for(name(n), decision.clone());
             }
             is_new
         };
         assert!(log_if_new(1, &permit(1, &[])) && !log_if_new(1, &permit(1, &[])) && log_if_new(2, &permit(1, &[])));
         assert!(log_if_new(1, &permit(2, &[])) && log_if_new(1, &permit(2, &[7])), "another bundle, another approval");
-        assert!(log_if_new(2, &full) && written.last_hit_limit_for(&name(2)));
+        assert!(log_if_new(2, &full) && logged_decisions.last_hit_limit_for(&name(2)));
         // The request is repeatedly permitted and then denied by the limit.
         assert!(
             !log_if_new(2, &permit(1, &[]))

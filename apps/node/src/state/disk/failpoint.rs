@@ -9,7 +9,7 @@ use tally_ports::store::{
     ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, KekWrite, RetirementWrite, StateSyncWrite, StoreError, Write,
     WriteBatch,
 };
-use tally_recovery::Kind;
+use tally_recovery::BackupKind;
 
 /// Before or after the write batch is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,17 +31,18 @@ impl Failpoint {
     pub const BACKUP: Self = Self("backup");
 
     /// A backup write, named by the file's role in a manifest: `backup-page`, `backup-key` or `backup-manifest`.
-    pub fn of_backup(kind: Kind) -> Self {
+    pub fn for_backup(kind: BackupKind) -> Self {
         Self(match kind {
-            Kind::Cards => "backup-page",
-            Kind::Kek | Kind::Domain | Kind::HsmSigningKey => "backup-key",
-            Kind::Manifest => "backup-manifest",
-            Kind::Share | Kind::Certificate | Kind::Retirement | Kind::Grant => "",
+            BackupKind::Cards => "backup-page",
+            BackupKind::Kek | BackupKind::Domain | BackupKind::HsmSigningKey => "backup-key",
+            BackupKind::Manifest => "backup-manifest",
+            BackupKind::Share | BackupKind::Certificate | BackupKind::Retirement | BackupKind::Grant => "",
         })
     }
 
-    /// The failpoint of a write batch, named after the first of its writes that has a name below. Otherwise it is `concur` if the batch reserves limit budget, and empty if not. Tests select failpoints by these names.
-    pub fn of(batch: &WriteBatch) -> Self {
+    /// The failpoint of a write batch, named after the first of its writes that has a name below. Otherwise it is
+    /// `concur` if the batch reserves limit budget, and empty if not. Tests select failpoints by these names.
+    pub fn for_batch(batch: &WriteBatch) -> Self {
         let name = batch.writes.iter().find_map(|w| match w {
             Write::Kek(write) => kek(write),
             Write::Vault(write) => vault(write),

@@ -93,14 +93,14 @@ impl Hsm for MeteredHsm {
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
         self.timed("replicate_kek", self.inner.replicate_kek(id, transfer))
     }
-    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
-        self.timed("generate_data_key", self.inner.generate_data_key(bytes, under))
+    fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>> {
+        self.timed("generate_data_key", self.inner.generate_data_key(bytes, params))
     }
-    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.timed("wrap", self.inner.wrap(under, plaintext))
+    fn wrap(&self, params: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.timed("wrap", self.inner.wrap(params, plaintext))
     }
-    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.timed("unwrap", self.inner.unwrap(under, sealed))
+    fn unwrap(&self, params: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.timed("unwrap", self.inner.unwrap(params, sealed))
     }
     fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("rewrap", self.inner.rewrap(from, sealed, to))

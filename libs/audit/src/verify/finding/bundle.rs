@@ -69,8 +69,10 @@ pub enum BundleProblem {
         now: Digest,
     },
     /// The log begins with another bundle than the one that is pinned.
-    #[error("the log begins with policy bundle {found}, not {pinned}, which was given as the cluster's first bundle; \
-         check that both belong to the same cluster")]
+    #[error(
+        "the log begins with policy bundle {found}, not {pinned}, which was given as the cluster's first bundle; \
+         check that both belong to the same cluster"
+    )]
     NotPinned {
         /// The bundle that the auditor has pinned.
         pinned: Digest,

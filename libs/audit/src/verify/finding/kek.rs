@@ -26,8 +26,10 @@ pub enum KekProblem {
         kek: KeyName,
     },
     /// The log records two KEK operations for one request.
-    #[error("request {request} has two outcomes: the log records two KEK operations for it, but a request may be \
-         carried out only once")]
+    #[error(
+        "request {request} has two outcomes: the log records two KEK operations for it, but a request may be \
+         carried out only once"
+    )]
     TwoOutcomes {
         /// The request.
         request: RequestId,

@@ -17,7 +17,7 @@ use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 
 /// The bundles of a log.
 #[derive(Default)]
-pub(in crate::verify) struct Trace {
+pub(in crate::verify) struct BundleHistory {
     active: Option<Digest>,
     version: u64,
     seen: BTreeMap<Digest, (UnixMillis, bool)>,
@@ -29,7 +29,7 @@ pub(in crate::verify) struct Trace {
     /// The initial bundle of a machine that joined after the cluster's first bundle.
     pub(in crate::verify) joined_under: Option<Digest>,
     /// Machines that have left the roster.
-    pub(in crate::verify) left: Vec<LastSeen>,
+    pub(in crate::verify) former_machines: Vec<LastSeen>,
 }
 
 impl Walk<'_> {
@@ -37,7 +37,7 @@ impl Walk<'_> {
     /// between starts.
     pub(super) fn booted_under(&mut self, bundle: Digest) -> Result<(), Problem> {
         let before = self.bundles.active.replace(bundle);
-        if before.is_none() && self.joined {
+        if before.is_none() && self.joined_later {
             self.bundles.joined_under = Some(bundle);
         }
         self.adopt_roster(bundle);
@@ -74,8 +74,13 @@ impl Walk<'_> {
             BundleEvent::Vetoed { message } => self.bundle_vetoed(message),
             BundleEvent::Activated { certificate, .. } => self.bundle_activated(certificate),
             BundleEvent::MachineLeft { node, size, root } => {
-                let machine = Machine::of(self.roster, node);
-                self.bundles.left.push(LastSeen { entry_index: self.entry_index, machine, size: *size, root: *root });
+                let machine = Machine::in_roster(self.roster, node);
+                self.bundles.former_machines.push(LastSeen {
+                    entry_index: self.entry_index,
+                    machine,
+                    size: *size,
+                    root: *root,
+                });
                 Ok(())
             }
             // A fork is a fault of the admins, not of the node.
@@ -86,7 +91,9 @@ impl Walk<'_> {
     fn bundle_pinned(&mut self, envelope: &[u8]) -> Result<(), Problem> {
         let found = digest(envelope)?;
         match self.signed_bundles.first() {
-            Some(pinned) if pinned != found && !self.joined => Err(BundleProblem::NotPinned { pinned, found }.into()),
+            Some(pinned) if pinned != found && !self.joined_later => {
+                Err(BundleProblem::NotPinned { pinned, found }.into())
+            }
             _ if self.bundles.active != Some(found) => {
                 let now = self.bundles.active.unwrap_or(found);
                 Err(BundleProblem::ChangedAtStart { before: found, now }.into())

@@ -21,12 +21,12 @@ impl Walk<'_> {
             return Err(Problem::OtherVoter { voter: by });
         }
         self.record_message(self.machine.clone(), message);
-        let before = Holders::of(self.active_record(&record).unwrap_or(&record));
+        let before = Holders::from_record(self.active_record(&record).unwrap_or(&record));
         let matches_intent = |i: &Intent| {
             let after =
                 ShareChangeParams::from_bytes(i.action, &i.content).and_then(|params| params.change.after(&before));
             (&i.key, &i.tenant, i.request_id) == (&record.name, &record.tenant, request)
-                && after.is_ok_and(|after| after == Holders::of(&record))
+                && after.is_ok_and(|after| after == Holders::from_record(&record))
         };
         self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
         self.check_logged_approvals(&(record.tenant, request), intent)
@@ -36,7 +36,7 @@ impl Walk<'_> {
         let (_, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         for message in &certificate.votes {
             let (by, _) = EpochVote::verify(message, roster).map_err(Problem::Vote)?;
-            self.record_evidence(Machine::of(roster, &by), message);
+            self.record_evidence(Machine::in_roster(roster, &by), message);
         }
         self.key_active(&certificate.holders)
     }
@@ -49,7 +49,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn active_record(&self, of: &KeyRecord) -> Option<&KeyRecord> {
-        self.records.get(&of.name).map(|record| &**record)
+    fn active_record(&self, key_record: &KeyRecord) -> Option<&KeyRecord> {
+        self.records.get(&key_record.name).map(|record| &**record)
     }
 }

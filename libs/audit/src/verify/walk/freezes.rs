@@ -14,14 +14,14 @@ use tally_domain::{Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyNam
 
 /// The freezes of a log.
 #[derive(Default)]
-pub(in crate::verify) struct Trace {
+pub(in crate::verify) struct FreezeHistory {
     in_force: BTreeMap<FreezeName, Scope>,
     lifted: BTreeSet<FreezeName>,
     /// Content digests of the messages signed by this log's node. Signatures are left out because their key IDs are
     /// unsigned, so others can change them.
-    pub(in crate::verify) own: BTreeSet<Digest>,
+    pub(in crate::verify) own_messages: BTreeSet<Digest>,
     /// Messages signed by other nodes.
-    pub(in crate::verify) others: Vec<PeerMessage>,
+    pub(in crate::verify) peer_messages: Vec<PeerMessage>,
 }
 
 /// Another node's signed message, and its position in the log.
@@ -42,13 +42,13 @@ impl Walk<'_> {
             let spec = FreezeSpec::from_bytes(&intent.content);
             intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
         };
-        let by = Machine::of(roster, &by);
-        let own = by == self.machine;
+        let by = Machine::in_roster(roster, &by);
+        let is_own_freeze = by == self.machine;
         self.record_message(by, message);
         if !self.freezes.lifted.contains(&name) {
             self.freezes.in_force.insert(name, freeze.scope.clone());
         }
-        if own { self.check_permitted(freeze.intent, matches_intent) } else { Ok(()) }
+        if is_own_freeze { self.check_permitted(freeze.intent, matches_intent) } else { Ok(()) }
     }
 
     pub(super) fn unfreeze_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
@@ -74,10 +74,10 @@ impl Walk<'_> {
         let mut missing = Ok(());
         for message in &certificate.votes {
             let (by, _) = Unfreeze::verify(message, roster).map_err(FreezeProblem::InvalidMessage)?;
-            let machine = Machine::of(roster, &by);
+            let machine = Machine::in_roster(roster, &by);
             if machine != self.machine {
                 self.record_message(machine, message);
-            } else if !self.freezes.own.contains(&digest(message)) {
+            } else if !self.freezes.own_messages.contains(&digest(message)) {
                 let evidence_at = EntryRef { node: by.clone(), entry_index: self.entry_index };
                 missing = Err(FreezeProblem::MessageRemoved { by, evidence_at }.into());
             }
@@ -116,7 +116,7 @@ impl Walk<'_> {
 
     pub(super) fn record_message(&mut self, by: Machine, message: &SignedMessage) {
         if by == self.machine {
-            self.freezes.own.insert(digest(message));
+            self.freezes.own_messages.insert(digest(message));
         } else {
             self.record_evidence(by, message);
         }
@@ -124,7 +124,7 @@ impl Walk<'_> {
 
     /// Records a signed message that must also appear in its signer's own log.
     pub(super) fn record_evidence(&mut self, by: Machine, message: &SignedMessage) {
-        self.freezes.others.push(PeerMessage {
+        self.freezes.peer_messages.push(PeerMessage {
             by,
             digest: digest(message),
             time: self.time,

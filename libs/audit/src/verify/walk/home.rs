@@ -18,27 +18,27 @@ impl Walk<'_> {
         let (body, home) = certificate.open_home(roster)?;
         let (request_id, body) = (body.request_id, Rc::new(body));
         for voter in certificate.voters(roster) {
-            self.add_fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
+            self.add_fact(Fact::Vote { voter: Machine::in_roster(roster, &voter), body: Rc::clone(&body) });
         }
         self.add_fact(Fact::Certificate { body: Rc::clone(&body) });
         if home != self.report.node {
             return Err(HomeProblem::ForeignCertificate { request: request_id, home }.into());
         }
         let request = (body.tenant.clone(), request_id);
-        if self.votes.get(&(request.clone(), body.attempt)).is_none_or(|own| **own != *body) {
+        if self.votes.get(&(request.clone(), body.attempt)).is_none_or(|own_vote| **own_vote != *body) {
             return Err(HomeProblem::NotVoted { request: request_id }.into());
         }
-        self.cleared.insert(request, body.digest);
+        self.certified_home_tasks.insert(request, body.digest);
         self.check_intent_not_frozen(body.intent_digest)
     }
 
     /// Checks that a node that has asked for votes has their certificate before it does the work.
     pub(super) fn check_cleared(&self, request: &Request, performed: Option<Digest>) -> Result<(), Problem> {
-        let mut own = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
-        match self.cleared.get(request) {
+        let mut own_votes = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
+        match self.certified_home_tasks.get(request) {
             Some(certified) if performed == Some(*certified) => Ok(()),
             Some(_) => Err(HomeProblem::OperationMismatch { request: request.1 }.into()),
-            None if own.any(|(_, body)| body.home().is_some()) => {
+            None if own_votes.any(|(_, body)| body.home().is_some()) => {
                 Err(HomeProblem::Uncertified { request: request.1 }.into())
             }
             None => Ok(()),

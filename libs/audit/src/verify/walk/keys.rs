@@ -51,7 +51,7 @@ impl Walk<'_> {
         let record = Rc::new(record);
         for message in &certificate.signed_records {
             let (voter, _) = HsmKeyRecord::verify(message, roster).map_err(Problem::Key)?;
-            self.add_fact(Fact::Name { voter: Machine::of(roster, &voter), record: Rc::clone(&record) });
+            self.add_fact(Fact::Name { voter: Machine::in_roster(roster, &voter), record: Rc::clone(&record) });
         }
         self.keys.insert(record.name.clone());
         self.add_fact(Fact::HsmKey { record });

@@ -22,18 +22,18 @@ struct Boot {
 
 /// The restores of a log.
 #[derive(Default)]
-pub(in crate::verify) struct Trace {
+pub(in crate::verify) struct RestoreHistory {
     boots: Vec<Boot>,
     /// Each peer that has accepted the node, with the period that the node has forgotten and the number of nodes then.
-    lost: Vec<(NodeName, (UnixMillis, UnixMillis), usize)>,
+    lost_periods: Vec<(NodeName, (UnixMillis, UnixMillis), usize)>,
 }
 
-impl Trace {
+impl RestoreHistory {
     /// Whether `time` falls in a period that the node lost in an accepted restore. The accepting peers and the node
     /// itself must form a majority, which is the same rule that lets the node rejoin.
     pub(in crate::verify) fn was_lost(&self, time: UnixMillis) -> bool {
         let covering = self
-            .lost
+            .lost_periods
             .iter()
             .filter(|(_, (from, to), _)| from.0 <= time.plus(CLOCK_SLACK_MS).0 && time.0 <= to.plus(CLOCK_SLACK_MS).0);
         let nodes = covering.clone().map(|(.., nodes)| *nodes).min().unwrap_or(0);
@@ -49,8 +49,8 @@ impl Trace {
         if accepted.starts.is_empty() {
             return self.boots.iter().rfind(|boot| boot.entry_index < accepted.entries_seen);
         }
-        let known = self.boots.iter().rposition(|boot| accepted.starts.contains(&boot.start));
-        self.boots.get(known.map_or(0, |known| known + 1))
+        let last_known_boot = self.boots.iter().rposition(|boot| accepted.starts.contains(&boot.start));
+        self.boots.get(last_known_boot.map_or(0, |last_known_boot| last_known_boot + 1))
     }
 }
 
@@ -58,7 +58,7 @@ impl Walk<'_> {
     /// Records a start. `self.time` is still the time of the previous entry.
     pub(super) fn started(&mut self, cert: &BootCert, event: &Event) {
         let between = (self.time, event.time);
-        self.restores.boots.push(Boot { entry_index: self.entry_index, start: Start::of(cert), between });
+        self.restores.boots.push(Boot { entry_index: self.entry_index, start: Start::from_boot_cert(cert), between });
     }
 
     pub(super) fn restore_accepted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
@@ -69,7 +69,7 @@ impl Walk<'_> {
         let restart = self.restores.restart(&accepted);
         let to = restart.map_or(self.entry_index, |boot| boot.entry_index);
         if let Some(between) = restart.map(|boot| boot.between) {
-            self.restores.lost.push((by.clone(), between, self.roster.nodes.len()));
+            self.restores.lost_periods.push((by.clone(), between, self.roster.nodes.len()));
         }
         self.warn(WarningKind::Restored { to, by, seen: accepted.entries_seen });
         Ok(())

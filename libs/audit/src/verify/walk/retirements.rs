@@ -38,9 +38,9 @@ impl Walk<'_> {
             self.verify_with_history(|roster| certificate.verify(roster)).map_err(RetirementProblem::NoMajority)?;
         for message in &certificate.votes {
             let (by, _) = RetirementVote::verify(message, roster).map_err(Problem::Vote)?;
-            self.record_evidence(Machine::of(roster, &by), message);
+            self.record_evidence(Machine::in_roster(roster, &by), message);
         }
-        self.record_retirement(vote.key, vote.stage.certified(), vote.request_id);
+        self.record_retirement(vote.key, vote.stage.state_once_certified(), vote.request_id);
         Ok(())
     }
 

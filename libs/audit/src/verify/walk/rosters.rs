@@ -20,20 +20,20 @@ pub(super) fn first<'a>(trusted: TrustedInputs<'a>, entries: &[Vec<u8>]) -> &'a 
 }
 
 impl<'a> Walk<'a> {
-    fn roster_of(&self, bundle: &Digest) -> &'a Roster {
+    fn roster_of_bundle(&self, bundle: &Digest) -> &'a Roster {
         self.signed_bundles.get(bundle).map_or(self.roster, |facts| &facts.roster)
     }
 
     /// The machine that had a name under the bundle of a vote.
     pub(in crate::verify) fn machine_of(&self, vote: &VoteBody, node: &NodeName) -> Machine {
-        Machine::of(self.roster_of(&vote.bundle), node)
+        Machine::in_roster(self.roster_of_bundle(&vote.bundle), node)
     }
 
     /// The roster of the bundle that the votes name: they may be older than the last change of nodes.
     pub(super) fn roster_of_votes(&self, certificate: &QuorumCertificate) -> &'a Roster {
         let first =
             certificate.votes.first().and_then(|vote| VoteBody::from_bytes(&vote.signed.as_ref()?.payload).ok());
-        first.map_or(self.roster, |vote| self.roster_of(&vote.bundle))
+        first.map_or(self.roster, |vote| self.roster_of_bundle(&vote.bundle))
     }
 
     /// Verifies a message that the voters of an earlier roster may have signed, and also returns that roster. A new

@@ -303,7 +303,7 @@ impl World {
     pub fn sign_log(&self, i: usize, entries: Vec<Vec<u8>>) -> ExportedLog {
         let mut frontier = Frontier::new();
         entries.iter().for_each(|e| frontier.append(leaf_hash(e)));
-        let c = Checkpoint::of(&self.roster.cluster, &node_name(i), &frontier);
+        let c = Checkpoint::from_frontier(&self.roster.cluster, &node_name(i), &frontier);
         let key = &self.identities[i];
         let name = checkpoint::origin(&self.roster.cluster, &node_name(i));
         let checkpoint = c.with_signature(&name, &key.verifying_key(), &key.sign(&c.unsigned_note()));

@@ -84,12 +84,12 @@ impl Members {
         let inner = self.remaining.iter().filter(|(name, _)| name == "data").filter_map(|(_, value)| value.as_object());
         let inner = inner.flat_map(|fields| fields.keys());
         let names: Vec<_> = self.remaining.iter().map(|(name, _)| name).chain(inner).map(String::as_str).collect();
-        OtherDocument::of(&names).filter(|kind| *kind != OtherDocument::Transaction)
+        OtherDocument::from_member_names(&names).filter(|kind| *kind != OtherDocument::Transaction)
     }
 
     /// Whether an unread member has this name, ignoring case and underscores.
-    pub(super) fn has(&self, known: &str) -> bool {
-        self.remaining.iter().any(|(name, _)| same_name(known, name))
+    pub(super) fn has(&self, field_name: &str) -> bool {
+        self.remaining.iter().any(|(name, _)| same_name(field_name, name))
     }
 
     /// Drops the members that match `predicate`, so that they are not reported as unknown.
@@ -103,7 +103,7 @@ impl Members {
         names: &[&str],
         read: impl Fn(&str, &Value) -> Result<T, Bad>,
     ) -> Field<T> {
-        let is_match = |(name, _): &mut (String, Value)| names.iter().any(|known| same_name(known, name));
+        let is_match = |(name, _): &mut (String, Value)| names.iter().any(|field_name| same_name(field_name, name));
         let mut found = Field::Absent;
         for (name, value) in self.remaining.extract_if(.., is_match).collect::<Vec<_>>() {
             match (read(&name, &value), &found) {

@@ -1,4 +1,5 @@
-//! Parses the values of a JSON transaction in the formats that Ethereum libraries produce: numbers, bytes, addresses and access lists.
+//! Parses the values of a JSON transaction in the formats that Ethereum libraries produce: numbers, bytes, addresses
+//! and access lists.
 
 use super::error::BadTransactionRequest as Bad;
 use crate::evm::AccessListItem;
@@ -135,7 +136,8 @@ pub(super) fn address(field: &str, value: &Value, chain_id: Option<u64>) -> Resu
     parse_evm_address_on(chain_id.as_slice(), &text).map_err(|source| Bad::Address { field: field.into(), source })
 }
 
-/// Parses an EIP-2930 access list in the forms that ethers accepts: a list of objects, a list of `[address, keys]` pairs, or a map from addresses to storage keys.
+/// Parses an EIP-2930 access list in the forms that ethers accepts: a list of objects, a list of `[address, keys]`
+/// pairs, or a map from addresses to storage keys.
 pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> Result<Vec<AccessListItem>, Bad> {
     let bad = || Bad::AccessList { field: field.into() };
     let item = |account: &Value, keys: &Value| {

@@ -83,13 +83,13 @@ impl RosterChange {
         };
         let altered = after.nodes.iter().filter(|node| before.has_machine(node) && !before.nodes.contains(node));
         let is_default = |r: &Roster| r.tolerance == Tolerance::default_for(r.signers().count(), r.nodes.len());
-        let follows = before.tolerance == after.tolerance
+        let tolerance_is_implied = before.tolerance == after.tolerance
             || is_default(before) && is_default(after) && after.tolerance.faulty >= before.tolerance.faulty;
         Self {
             removed: only_in(before, after),
             added: only_in(after, before),
             altered: altered.map(|node| node.name.clone()).collect(),
-            tolerance: (!follows).then_some(after.tolerance),
+            tolerance: (!tolerance_is_implied).then_some(after.tolerance),
         }
     }
 
@@ -127,7 +127,7 @@ fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadRosterChange> 
     if stay < needed {
         return Err(BadRosterChange::TooFewStay { stay, needed });
     }
-    let (votes, needed) = (Quorum::of(after).votes(), min_honest_overlap(after.max_spare(), after));
+    let (votes, needed) = (Quorum::for_roster(after).votes(), min_honest_overlap(after.max_spare(), after));
     if votes < needed { Err(BadRosterChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
 }
 
@@ -160,7 +160,7 @@ fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadRosterChange>
 /// The quorum without the nodes in `removed`. It needs as many votes as before, or all remaining nodes if those are
 /// fewer. It can never be reached if too few remain.
 pub fn quorum_without(before: &Roster, removed: &BTreeSet<NodeName>) -> Quorum {
-    let all = Quorum::of(before);
+    let all = Quorum::for_roster(before);
     if removed.is_empty() {
         return all;
     }
@@ -190,17 +190,18 @@ pub fn required_consenters(before: &Roster, after: &Roster) -> Quorum {
 /// Returns `None` for a founding node. That includes the founders of a rebuilt cluster: a roster change that no node
 /// would have voted for can appear only in a first bundle.
 pub fn sync_sources(roster: &Roster, me: &NodeName) -> Option<Quorum> {
-    let own = roster.node(me)?;
+    let own_entry = roster.node(me)?;
     let history: Vec<&Roster> = roster.history().collect();
-    let max_spare = |from: usize| history.iter().skip(from).filter_map(|r| Quorum::of(r).spare()).max().unwrap_or(0);
-    let at = history.iter().position(|past| !past.has_machine(own))?;
+    let max_spare =
+        |from: usize| history.iter().skip(from).filter_map(|r| Quorum::for_roster(r).spare()).max().unwrap_or(0);
+    let at = history.iter().position(|past| !past.has_machine(own_entry))?;
     let (before, after) = (history.get(at)?, history.get(at.checked_sub(1)?)?);
     let stayed: Vec<_> = before.nodes.iter().filter(|node| after.has_machine(node)).collect();
     if stayed.len() < min_honest_overlap(max_spare(at), before) {
         return None;
     }
     let voters = stayed.iter().filter(|node| roster.has_machine(node)).map(|node| node.name.clone()).collect();
-    Some(Quorum { voters, votes: Quorum::of(before).votes.min(stayed.len()) })
+    Some(Quorum { voters, votes: Quorum::for_roster(before).votes.min(stayed.len()) })
 }
 
 /// Whether a roster can lose one node and still replace it.

@@ -32,8 +32,10 @@ pub enum BadNodeAssignment {
     #[error("the part before `=` is not a valid node name")]
     Name,
     /// The identity key is invalid.
-    #[error("the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong; copy the \
-         identity key from the node's enrolment file")]
+    #[error(
+        "the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong; copy the \
+         identity key from the node's enrolment file"
+    )]
     Identity,
     /// The TLS key hash is invalid.
     #[error("the part after `,` is not 64 hex digits; copy the TLS key hash from the node's enrolment file")]

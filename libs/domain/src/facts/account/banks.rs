@@ -18,9 +18,9 @@ const CLEARING_IN_IBAN: [(&str, &str, std::ops::Range<usize>); 6] = [
 impl Account {
     /// Returns every bank identifier that follows from this account and the payment file, such as `CHASUS33` and
     /// `USABA:021000021`. A branch BIC also yields the bank's 8-character BIC.
-    pub fn banks(&self, given: Option<&Agent>) -> BTreeSet<String> {
-        let own = self.0.strip_prefix(OTHER).and_then(|rest| rest.split_once('/')).map(|(bank, _)| bank);
-        let parts = given.map(Agent::as_str).into_iter().chain(own).flat_map(|bank| bank.split('+'));
+    pub fn banks(&self, bank_in_file: Option<&Agent>) -> BTreeSet<String> {
+        let bank_in_account = self.0.strip_prefix(OTHER).and_then(|rest| rest.split_once('/')).map(|(bank, _)| bank);
+        let parts = bank_in_file.map(Agent::as_str).into_iter().chain(bank_in_account).flat_map(|bank| bank.split('+'));
         let mut found = BTreeSet::new();
         for part in parts {
             match part.split_once(':') {

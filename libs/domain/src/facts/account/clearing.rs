@@ -64,8 +64,8 @@ pub(super) fn system(code: &str) -> Option<&'static System> {
 
 /// The system's code for a given code, which may also be its prefix in MT messages.
 pub(super) fn code(given: &str) -> &str {
-    let known = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
-    known.into_iter().find(|(_, prefix)| *prefix == given).map_or(given, |(code, _)| code)
+    let system_prefixes = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
+    system_prefixes.into_iter().find(|(_, prefix)| *prefix == given).map_or(given, |(code, _)| code)
 }
 
 /// Normalizes a clearing number: removes the prefix and separators, and restores missing leading zeros.
@@ -94,11 +94,11 @@ pub(super) fn infer_system(country: Option<&str>, given: &str) -> Option<(&'stat
             None => is_digits(rest).then(|| (code, rest.to_owned())),
         }
     };
-    let known = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
+    let system_prefixes = SYSTEMS.iter().map(|system| (system.code, system.prefix)).chain(OTHER_PREFIXES);
     // Only Canadian numbers on cheques are split like this.
     let cheque = given.split_once('-').is_some_and(|(branch, institution)| (branch.len(), institution.len()) == (5, 3));
     let country = country.or(cheque.then_some("CA"));
-    known.into_iter().find_map(|(code, prefix)| prefixed(code, prefix)).or_else(|| {
+    system_prefixes.into_iter().find_map(|(code, prefix)| prefixed(code, prefix)).or_else(|| {
         let of_country = || SYSTEMS.iter().filter(|system| country.is_some_and(|own| system.code.starts_with(own)));
         let exact = of_country().filter_map(|system| Some((system.code, system.exact(given, &number)?)));
         let padded = of_country().filter_map(|system| Some((system.code, system.padded(&number)?)));
@@ -151,7 +151,7 @@ impl System {
             _ if !well_formed => None,
             ("SESBA", 5) => {
                 let (member, digit) = number.split_at_checked(4)?;
-                swedbank_digit(member).filter(|right| digit.starts_with(*right)).map(|_| giro(member))
+                swedbank_digit(member).filter(|right| digit.starts_with(*right)).map(|_| canonical_giro_number(member))
             }
             // On cheques the branch comes first. Only the dash tells the two orders apart.
             ("CACPA", 8) => {
@@ -162,7 +162,7 @@ impl System {
                     _ => None,
                 }
             }
-            ("SESBA", 4) => Some(giro(number)),
+            ("SESBA", 4) => Some(canonical_giro_number(number)),
             ("CHBCC", 3..=5) => Some(format!("{number:0>5}")),
             (_, length) => (length == self.length).then(|| number.to_owned()),
         }
@@ -176,7 +176,7 @@ impl System {
     }
 }
 
-fn giro(member: &str) -> String {
+fn canonical_giro_number(member: &str) -> String {
     let is_plusgiro = matches!(member.parse(), Ok(9500..=9549 | 9960..=9969));
     if is_plusgiro { PLUSGIRO.into() } else { member.to_owned() }
 }

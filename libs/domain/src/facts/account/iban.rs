@@ -165,13 +165,13 @@ fn remainder(characters: impl Iterator<Item = char>) -> u32 {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum BbanCharClass {
     Digit,
     Capital,
     Either,
 }
 
-impl Kind {
+impl BbanCharClass {
     fn accepts(self, c: char) -> bool {
         match self {
             Self::Digit => c.is_ascii_digit(),
@@ -190,14 +190,14 @@ impl Kind {
 }
 
 /// The kind of each character in a country's BBAN.
-fn form(country: &str) -> Option<Vec<Kind>> {
-    let (_, form) = BBANS.into_iter().find(|(known, _)| *known == country)?;
+fn form(country: &str) -> Option<Vec<BbanCharClass>> {
+    let (_, form) = BBANS.into_iter().find(|(listed_country, _)| *listed_country == country)?;
     let (mut all, mut count) = (Vec::new(), 0);
     for c in form.chars() {
         let kind = match c {
-            'n' => Kind::Digit,
-            'a' => Kind::Capital,
-            'c' => Kind::Either,
+            'n' => BbanCharClass::Digit,
+            'a' => BbanCharClass::Capital,
+            'c' => BbanCharClass::Either,
             digit => {
                 count = count * 10 + digit.to_digit(10)? as usize;
                 continue;

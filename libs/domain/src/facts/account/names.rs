@@ -130,26 +130,34 @@ impl<'a> DomesticAccount<'a> {
     /// short, or if the file does not state the clearing number.
     fn numbers(&self) -> Vec<String> {
         let digits = self.digits();
-        let mut cut = Vec::new();
+        let mut without_bank_prefix = Vec::new();
         match &self.clearing {
             _ if self.is_giro() => {}
             Some((code, member)) => {
                 let mut banks = clearing::account_prefixes(code, member);
                 // `83279` and nine digits may be `8327` and ten.
                 banks.extend(clearing::swedbank_digit(member).filter(|_| *code == "SESBA").map(String::from));
-                cut.extend(banks.iter().filter_map(|bank| digits.strip_prefix(bank.as_str())));
+                without_bank_prefix.extend(banks.iter().filter_map(|bank| digits.strip_prefix(bank.as_str())));
             }
             None => {
                 let country = self.country();
-                let systems = SYSTEMS.iter().filter(|system| country.is_some_and(|own| system.code.starts_with(own)));
+                let systems = SYSTEMS
+                    .iter()
+                    .filter(|system| country.is_some_and(|own_country| system.code.starts_with(own_country)));
                 // A lost zero makes the bank's number one digit shorter, and Swedbank's check digit makes it one
                 // longer.
                 let long = systems.filter(|system| digits.len() > system.account_max_len);
-                cut.extend(long.flat_map(|s| [s.length - 1, s.length, s.length + 1]).filter_map(|at| digits.get(at..)));
+                without_bank_prefix.extend(
+                    long.flat_map(|s| [s.length - 1, s.length, s.length + 1]).filter_map(|at| digits.get(at..)),
+                );
             }
         }
-        let cut = cut.into_iter().filter(|rest| rest.len() >= SUFFIX_LEN).map(strip_zeros).collect::<Vec<_>>();
-        std::iter::once(digits).chain(cut).collect()
+        let without_bank_prefix = without_bank_prefix
+            .into_iter()
+            .filter(|rest| rest.len() >= SUFFIX_LEN)
+            .map(strip_zeros)
+            .collect::<Vec<_>>();
+        std::iter::once(digits).chain(without_bank_prefix).collect()
     }
 
     /// [`DomesticAccount::digits`], padded with zeros so that a short number differs from the end of a longer one.
@@ -192,9 +200,10 @@ impl<'a> DomesticAccount<'a> {
             // The number has both sort code and account.
             ("GB" | "IE", None, Some(bank)) => iban::from_bban(country, &format!("{bank}{number}")),
             ("NL", _, Some(bank)) => iban::from_bban(country, &format!("{bank}{}", zero_pad(&number, 10)?)),
-            ("CZ" | "SK", member, _) => iban::from_bban(country, &czech(self.number, member)?),
+            ("CZ" | "SK", member, _) => iban::from_bban(country, &czech_bban(self.number, member)?),
             (_, Some(member), _) => {
-                let (_, bank_digits, digits) = AFTER_CLEARING.into_iter().find(|(known, ..)| *known == country)?;
+                let (_, bank_digits, digits) =
+                    AFTER_CLEARING.into_iter().find(|(listed_country, ..)| *listed_country == country)?;
                 let bban = format!("{member}{}", zero_pad(&number, digits)?);
                 iban::from_bban(country, &bban).filter(|_| member.len() == bank_digits)
             }
@@ -205,13 +214,13 @@ impl<'a> DomesticAccount<'a> {
     /// A British or Irish account by its sort code and 8 digits, without the bank's letters.
     fn by_sort_code(&self) -> Option<String> {
         let (code, member) = self.clearing.as_ref()?;
-        let known = matches!(*code, "GBDSC" | "IENCC") && member.len() == SORT_CODE;
-        Some(format!("{}{member}{}", code.get(..2)?, zero_pad(&self.bare_number(), 8)?)).filter(|_| known)
+        let has_sort_code = matches!(*code, "GBDSC" | "IENCC") && member.len() == SORT_CODE;
+        Some(format!("{}{member}{}", code.get(..2)?, zero_pad(&self.bare_number(), 8)?)).filter(|_| has_sort_code)
     }
 
     fn may_match(&self, other: &Self) -> bool {
         let same_country = match (self.country(), other.country()) {
-            (Some(own), Some(others)) => own == others,
+            (Some(own_country), Some(others)) => own_country == others,
             _ => true,
         };
         let same_bank = match (&self.clearing, &other.clearing) {
@@ -233,7 +242,7 @@ impl<'a> DomesticAccount<'a> {
         let is_plusgiro = || bban.starts_with(PLUSGIRO_IN_IBANS) && !self.is_bankgiro();
         let of_bank = |member: &str| !is_by_sort_code(country) || bban.contains(member);
         (!self.is_giro() || is_plusgiro())
-            && self.country().is_none_or(|own| Some(own) == country)
+            && self.country().is_none_or(|own_country| Some(own_country) == country)
             && self.clearing.as_ref().is_none_or(|(_, member)| of_bank(member))
             && self.numbers().iter().any(|number| bban.ends_with(&padded(number)))
     }
@@ -263,7 +272,7 @@ fn padded(number: &str) -> String {
 }
 
 /// `19-2000145399/0800`: prefix, number and bank; a BBAN has the bank first.
-fn czech(number: &str, member: Option<&str>) -> Option<String> {
+fn czech_bban(number: &str, member: Option<&str>) -> Option<String> {
     let (account, bank) = number.split_once('/').map_or((number, member), |(account, bank)| (account, Some(bank)));
     let (prefix, account) = account.split_once('-').unwrap_or(("0", account));
     Some(format!("{}{}{}", zero_pad(bank?, 4)?, zero_pad(prefix, 6)?, zero_pad(account, 10)?))

@@ -49,7 +49,7 @@ fn banks_and_accounts_round_trip() {
     assert_eq!(bic.as_str(), "CHASUS33");
     assert_eq!(Agent::bic("DEUTDEFF500").unwrap().as_str(), "DEUTDEFF500");
     let clearing = Agent::clearing("USABA", "021000021").unwrap();
-    for agent in [&bic, &clearing, &Agent::both(&bic, &clearing)] {
+    for agent in [&bic, &clearing, &Agent::with_bic_and_clearing(&bic, &clearing)] {
         let account = Account::other(agent, "12-34/5").unwrap();
         assert_eq!(Account::parse(account.as_str()), Some(account));
     }
@@ -274,7 +274,8 @@ fn all_identifiers_of_a_bank_are_listed() {
         let found = Account::parse(account).unwrap().banks(bank.as_ref());
         found.into_iter().collect::<Vec<_>>().join(" ")
     };
-    let both = Agent::both(&Agent::bic("CHASUS33").unwrap(), &Agent::clearing("USABA", "021000021").unwrap());
+    let both =
+        Agent::with_bic_and_clearing(&Agent::bic("CHASUS33").unwrap(), &Agent::clearing("USABA", "021000021").unwrap());
     assert_eq!(banks("other:USABA:021000021/1", Some(both)), "CHASUS33 USABA:021000021");
     assert_eq!(banks("DE89370400440532013000", Agent::bic("COBADEFF370")), "COBADEFF COBADEFF370 DEBLZ:37040044");
     assert_eq!(banks("GB29NWBK60161331926819", None), "GBDSC:601613");

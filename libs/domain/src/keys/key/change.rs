@@ -127,7 +127,7 @@ pub struct Holders {
 
 impl Holders {
     /// The holders listed in a key record.
-    pub fn of(record: &super::KeyRecord) -> Self {
+    pub fn from_record(record: &super::KeyRecord) -> Self {
         Self { threshold: record.threshold, nodes: record.participants.clone() }
     }
 }

@@ -38,7 +38,7 @@ pub enum KeyRetirement {
 
 impl KeyRetirement {
     /// Returns the stage that `action` requests, or `None` if it neither retires nor destroys a key.
-    pub fn of(action: Action) -> Option<Self> {
+    pub fn from_action(action: Action) -> Option<Self> {
         [Self::Retire, Self::Destroy].into_iter().find(|stage| stage.action() == action)
     }
 
@@ -67,7 +67,7 @@ impl KeyRetirement {
     }
 
     /// The state of a node that has stored this step's certificate.
-    pub fn certified(self) -> RetirementState {
+    pub fn state_once_certified(self) -> RetirementState {
         match self {
             Self::Retire => RetirementState::Retired,
             Self::Destroy => RetirementState::Destroying,
@@ -224,22 +224,22 @@ impl RetirementCertificate {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<RetirementVote, BadSignedMessage> {
-        let claimed = self.claimed()?;
+        let unverified_vote = self.unverified_vote()?;
         let mut voters = BTreeSet::new();
         for message in &self.votes {
             let (voter, vote) = RetirementVote::verify(message, roster)?;
-            if vote != claimed || !voters.insert(voter) {
+            if vote != unverified_vote || !voters.insert(voter) {
                 return Err(BadSignedMessage::Malformed);
             }
         }
-        if voters.len() >= Self::votes_needed(roster) { Ok(claimed) } else { Err(BadSignedMessage::Malformed) }
+        if voters.len() >= Self::votes_needed(roster) { Ok(unverified_vote) } else { Err(BadSignedMessage::Malformed) }
     }
 
     /// Returns the first vote without verifying any signature.
     ///
     /// # Errors
     /// [`BadSignedMessage::Malformed`].
-    pub fn claimed(&self) -> Result<RetirementVote, BadSignedMessage> {
+    pub fn unverified_vote(&self) -> Result<RetirementVote, BadSignedMessage> {
         let signed = self.votes.first().and_then(|vote| vote.signed.as_ref()).ok_or(BadSignedMessage::Malformed)?;
         RetirementVote::from_bytes(&signed.payload)
     }

@@ -72,22 +72,22 @@ impl EpochCertificate {
     /// # Errors
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<EpochVote, BadSignedMessage> {
-        let claimed = self.claimed().ok_or(BadSignedMessage::Malformed)?;
+        let unverified_vote = self.unverified_vote().ok_or(BadSignedMessage::Malformed)?;
         let voter = |message| match EpochVote::verify(message, roster)? {
-            (voter, vote) if vote == claimed => Ok(voter),
+            (voter, vote) if vote == unverified_vote => Ok(voter),
             _ => Err(BadSignedMessage::Malformed),
         };
         let voters = self.votes.iter().map(voter).collect::<Result<BTreeSet<_>, _>>()?;
-        let is_quorum = voters.len() == self.votes.len() && voters.len() >= Quorum::of(roster).votes();
-        if is_quorum && self.holders.verify(roster)? == claimed.record {
-            Ok(claimed)
+        let is_quorum = voters.len() == self.votes.len() && voters.len() >= Quorum::for_roster(roster).votes();
+        if is_quorum && self.holders.verify(roster)? == unverified_vote.record {
+            Ok(unverified_vote)
         } else {
             Err(BadSignedMessage::Malformed)
         }
     }
 
     /// Returns the first vote without verifying any signature.
-    pub fn claimed(&self) -> Option<EpochVote> {
+    pub fn unverified_vote(&self) -> Option<EpochVote> {
         EpochVote::from_bytes(&self.votes.first()?.signed.as_ref()?.payload).ok()
     }
 }

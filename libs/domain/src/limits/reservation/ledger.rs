@@ -25,15 +25,16 @@ pub struct VotedReservation {
     /// The reserved ranges, in ascending order.
     pub intervals: Vec<Interval>,
     /// When it was first issued.
-    pub first: UnixMillis,
+    pub first_issued_at: UnixMillis,
     /// When it was last issued.
-    pub last: UnixMillis,
+    pub last_issued_at: UnixMillis,
 }
 
 impl VotedReservation {
     /// Whether `at` is less than `horizon_ms` away from the period in which this reservation was issued.
-    pub fn is_near(&self, at: UnixMillis, horizon_ms: u64) -> bool {
-        at.0.saturating_sub(self.last.0) < horizon_ms && self.first.0.saturating_sub(at.0) < horizon_ms
+    pub fn is_within_horizon(&self, at: UnixMillis, horizon_ms: u64) -> bool {
+        at.0.saturating_sub(self.last_issued_at.0) < horizon_ms
+            && self.first_issued_at.0.saturating_sub(at.0) < horizon_ms
     }
 
     /// The total units reserved.
@@ -137,21 +138,21 @@ impl BucketLedger {
         if self.is_overdrawn(claimant, issued_at, reservation.window_ms, reservation.max, reservation.amount()) {
             return Err(ReservationConflict::LimitLowered);
         }
-        let own = || self.index.of(claimant).filter(|v| v.claimant == *claimant);
-        if let Some(existing) = own().find(|v| v.intervals == reservation.intervals) {
-            let (first, last) = (existing.first.min(issued_at), existing.last.max(issued_at));
-            return Ok(VotedReservation { first, last, ..existing.clone() });
+        let own_reservations = || self.index.by_claimant(claimant).filter(|v| v.claimant == *claimant);
+        if let Some(existing) = own_reservations().find(|v| v.intervals == reservation.intervals) {
+            let (first, last) = (existing.first_issued_at.min(issued_at), existing.last_issued_at.max(issued_at));
+            return Ok(VotedReservation { first_issued_at: first, last_issued_at: last, ..existing.clone() });
         }
-        if own().count() >= RESERVATIONS_MAX {
+        if own_reservations().count() >= RESERVATIONS_MAX {
             return Err(ReservationConflict::TooMany);
         }
-        let nth = own().map(|v| v.nth).max().unwrap_or(0).saturating_add(1);
+        let nth = own_reservations().map(|v| v.nth).max().unwrap_or(0).saturating_add(1);
         Ok(VotedReservation {
             claimant: claimant.clone(),
             nth,
             intervals: reservation.intervals.clone(),
-            first: issued_at,
-            last: issued_at,
+            first_issued_at: issued_at,
+            last_issued_at: issued_at,
         })
     }
 
@@ -164,8 +165,10 @@ impl BucketLedger {
         window_ms: u64,
     ) -> impl Iterator<Item = Interval> {
         let horizon = horizon_ms(window_ms);
-        let conflicts =
-            self.index.overlapping(range).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
+        let conflicts = self
+            .index
+            .overlapping(range)
+            .filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_within_horizon(at, horizon));
         conflicts.map(|(range, _)| range)
     }
 
@@ -174,7 +177,10 @@ impl BucketLedger {
     pub fn is_overdrawn(&self, claimant: &Claimant, at: UnixMillis, window_ms: u64, max: u128, amount: u128) -> bool {
         let horizon = horizon_ms(window_ms);
         // Disjoint ranges can add up to more than the limit only if some extend above it.
-        let is_beyond = self.index.beyond(max).any(|(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
+        let is_beyond = self
+            .index
+            .ending_after(max)
+            .any(|(_, v)| !v.claimant.is_same(claimant) && v.is_within_horizon(at, horizon));
         is_beyond && self.reserved_by_others(claimant, at, window_ms).saturating_add(amount) > max
     }
 
@@ -196,17 +202,18 @@ impl BucketLedger {
         let from = reservation.intervals.first().map_or(0, |range| range.from);
         let to = reservation.intervals.last().map_or(0, |range| range.to);
         let rest = [Interval::new(to, u128::MAX), Interval::new(0, from)];
-        let here = reservation.intervals.iter().flat_map(|range| self.index.overlapping(*range));
-        let nearby = rest.into_iter().flatten().flat_map(|range| self.index.within(range));
+        let overlapping = reservation.intervals.iter().flat_map(|range| self.index.overlapping(*range));
+        let nearby = rest.into_iter().flatten().flat_map(|range| self.index.starting_within(range));
         let nearby = nearby.filter(move |(range, _)| range.from >= to || range.to <= from);
-        here.chain(nearby)
-            .filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon))
+        overlapping
+            .chain(nearby)
+            .filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_within_horizon(at, horizon))
             .map(|(range, _)| range)
     }
 
     /// This claimant's reservations, ordered by request and number.
-    pub fn own(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> {
-        self.index.of(claimant)
+    pub fn reservations_of(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> {
+        self.index.by_claimant(claimant)
     }
 
     /// All reservations that overlap this range, regardless of request and issue time.
@@ -216,7 +223,7 @@ impl BucketLedger {
 
     /// Stores the record that [`BucketLedger::evaluate`] returned, and prunes reservations that can no longer conflict.
     pub fn record(&mut self, voted: VotedReservation, window_ms: u64) {
-        self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last, window_ms));
+        self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last_issued_at, window_ms));
         self.index.drop_before(self.pruned_before);
         self.index.put(voted);
     }

@@ -97,7 +97,7 @@ impl QuorumCertificate {
             return Err(BadCertificate::SignerSetMismatch);
         }
         // Other nodes vote on a task only where a limit applies.
-        if body.reservations.is_none() || !Quorum::of(roster).reached(&voters) {
+        if body.reservations.is_none() || !Quorum::for_roster(roster).reached(&voters) {
             return Err(BadCertificate::TooFew);
         }
         Ok((body, home))

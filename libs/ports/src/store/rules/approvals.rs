@@ -3,7 +3,7 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
+use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store_as_given, unchanged};
 use crate::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, PendingApprovalRow, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::reason::Reason;
@@ -13,9 +13,9 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
         ApprovalWrite::MarkPending(row) => mark_pending(tables, row),
         ApprovalWrite::Put(row) => record_verdict(tables, row),
         ApprovalWrite::Cancel(row) => cancel(tables, row),
-        ApprovalWrite::End { .. } => store(),
+        ApprovalWrite::End { .. } => store_as_given(),
         ApprovalWrite::NotRejected { tenant, request } => {
-            tables.objections((tenant, request))?.require_none()?;
+            tables.request_blockers((tenant, request))?.require_none()?;
             unchanged()
         }
     }
@@ -26,7 +26,7 @@ fn mark_pending<'a>(tables: &dyn Tables, row: &'a PendingApprovalRow) -> Edits<'
     if is_completed(tables, request)? {
         return unchanged();
     }
-    tables.objections(request)?.require_none()?;
+    tables.request_blockers(request)?.require_none()?;
     Ok(vec![Edit::Store, Edit::SetRefusal { request, reason: None, at: row.at }])
 }
 
@@ -34,8 +34,8 @@ fn record_verdict<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
     let request = (&row.tenant, &row.request);
     let completed = is_completed(tables, request)?;
     if row.verdict == Verdict::Approve {
-        tables.objections(request)?.require_none()?;
-        return store();
+        tables.request_blockers(request)?.require_none()?;
+        return store_as_given();
     }
     let mut edits = Vec::new();
     // An approver's first rejection is never replaced, because it may already have been sent to other nodes.
@@ -52,7 +52,7 @@ fn record_verdict<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
 fn cancel<'a>(tables: &dyn Tables, row: &'a CancellationRow) -> Edits<'a> {
     let request = (&row.tenant, &row.request);
     require(!is_completed(tables, request)?, Conflict::Completed)?;
-    let before = tables.objections(request)?;
+    let before = tables.request_blockers(request)?;
     let mut edits = Vec::new();
     if !before.cancelled {
         edits.push(Edit::Store);

@@ -3,7 +3,7 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edits, Read, Tables, require, store, unchanged};
+use super::{Edits, Read, Tables, require, store_as_given, unchanged};
 use crate::store::{BundleWrite, Conflict};
 use tally_domain::activation::BundleName;
 use tally_domain::digest::Digest;
@@ -11,14 +11,14 @@ use tally_domain::digest::Digest;
 pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
     match write {
         BundleWrite::Begin { bundle, .. } => match tables.active_bundle()?.filter(|active| active.signed) {
-            None => store(),
+            None => store_as_given(),
             Some(signed) if signed.name.digest == bundle.digest => unchanged(),
             Some(_) => Err(Conflict::OtherBundle.into()),
         },
         BundleWrite::Propose { bundle, .. } => {
             let conflicts = |stored: &BundleName| stored.version == bundle.version || stored.digest == bundle.digest;
             match tables.bundle_names()?.into_iter().find(conflicts) {
-                None => store(),
+                None => store_as_given(),
                 Some(stored) if stored == *bundle => unchanged(),
                 Some(_) => Err(Conflict::BundleForked.into()),
             }
@@ -31,14 +31,14 @@ pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
                 None if tables.vetoed_by(&bundle.digest)?.iter().any(|by| !removed_nodes.contains(by)) => {
                     Err(Conflict::BundleVetoed.into())
                 }
-                None => store(),
+                None => store_as_given(),
             }
         }
-        BundleWrite::Veto { .. } => store(),
+        BundleWrite::Veto { .. } => store_as_given(),
         BundleWrite::Activate { bundle, previous, .. } => {
             let active = require_active(tables, previous)?;
             require(active.is_none_or(|active| active.version < bundle.version), Conflict::Backwards)?;
-            store()
+            store_as_given()
         }
         BundleWrite::StillActive { digest } => {
             require_active(tables, digest)?;

@@ -7,16 +7,16 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Tables, require, store};
+use super::{Edit, Edits, Tables, require, store_as_given};
 use crate::store::{Conflict, InterruptedCheck};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
 
-pub fn own_start(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
+pub fn own_incarnation(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
     let last = tables.incarnation(None)?.unwrap_or(Incarnation(0));
     advance(last.0.checked_add(1) == Some(next.0))
 }
 
-pub fn peer_start(tables: &dyn Tables, peer: &NodeName, seen: Incarnation) -> Edits<'static> {
+pub fn peer_incarnation(tables: &dyn Tables, peer: &NodeName, seen: Incarnation) -> Edits<'static> {
     advance(tables.incarnation(Some(peer))?.is_none_or(|highest| highest <= seen))
 }
 
@@ -36,5 +36,5 @@ pub fn interrupted(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: Unix
 
 fn advance(forward: bool) -> Edits<'static> {
     require(forward, Conflict::Backwards)?;
-    store()
+    store_as_given()
 }

@@ -12,9 +12,9 @@ use tally_domain::key::KeyRecord;
 
 pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite) -> Edits<'a> {
     let rows = tables.key_epochs(&record.name)?;
-    let own = rows.iter().find(|row| row.record == *record);
-    let share = own.and_then(EpochRow::pending_share).unwrap_or_default();
-    let state = match (write.clone(), own.map(|row| &row.state)) {
+    let epoch_row = rows.iter().find(|row| row.record == *record);
+    let share = epoch_row.and_then(EpochRow::pending_share).unwrap_or_default();
+    let state = match (write.clone(), epoch_row.map(|row| &row.state)) {
         (EpochWrite::Prepare { .. }, Some(EpochState::Voted { .. })) => return Err(Conflict::EpochTaken.into()),
         (EpochWrite::Prepare { from, request, expires_at, sealed_share }, _) => {
             require_next(tables, &rows, from, record)?;
@@ -51,7 +51,7 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
 /// Requires that `next` may follow the active epoch `from`, given the epochs that this node has already voted for.
 fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyRecord) -> Result<(), StoreError> {
     require(tables.retirement_state(&next.name)?.is_none(), Conflict::Retired)?;
-    require(earlier(tables, next)?.is_some_and(|active| active.epoch == from), Conflict::StaleEpoch)?;
+    require(preceding_record(tables, next)?.is_some_and(|active| active.epoch == from), Conflict::StaleEpoch)?;
     let mut voted = rows.iter().filter(|row| matches!(row.state, EpochState::Voted { .. }));
     Ok(require(voted.all(|row| row.record.epoch < next.epoch || row.record == *next), Conflict::EpochTaken)?)
 }
@@ -59,15 +59,15 @@ fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyR
 /// Marks the active epoch as replaced, and discards every pending epoch that `next` supersedes.
 fn replace(tables: &dyn Tables, rows: &[EpochRow], next: &KeyRecord) -> Edits<'static> {
     let superseded = rows.iter().filter(|row| row.record.epoch < next.epoch && row.pending_share().is_some());
-    let replaced = earlier(tables, next)?.map(|active| {
-        let query_until = (!active.has_signers_of(next)).then_some(UNTIL_COPIED);
+    let replaced = preceding_record(tables, next)?.map(|active| {
+        let query_until = (!active.has_same_signer_sets(next)).then_some(UNTIL_COPIED);
         put(&active, EpochState::Replaced { erased: false, query_until })
     });
     Ok(superseded.map(|row| discard(&row.record)).chain(replaced).collect())
 }
 
 /// The record in the key's row, which must be of the same key as `next`, and of an earlier epoch.
-fn earlier(tables: &dyn Tables, next: &KeyRecord) -> Result<Option<KeyRecord>, StoreError> {
+fn preceding_record(tables: &dyn Tables, next: &KeyRecord) -> Result<Option<KeyRecord>, StoreError> {
     require(tables.hsm_key(&next.name)?.is_none(), Conflict::KeyExists)?;
     let Some(row) = tables.key(&next.name)? else { return Ok(None) };
     let active = KeyRecord::from_bytes(&row.record)

@@ -3,16 +3,16 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edits, KeyBlockers, Tables, require, store, unchanged};
+use super::{Edits, KeyBlockers, Tables, require, store_as_given, unchanged};
 use crate::store::{Conflict, FreezeWrite, StoreError};
 use tally_domain::{KeyName, Scope};
 
 pub fn edits(tables: &dyn Tables, write: &FreezeWrite) -> Edits<'static> {
     match write {
         FreezeWrite::Put { name, .. } if tables.has_freeze(name)? => unchanged(),
-        FreezeWrite::Put { .. } | FreezeWrite::Lift { .. } => store(),
+        FreezeWrite::Put { .. } | FreezeWrite::Lift { .. } => store_as_given(),
         FreezeWrite::NotFrozen { key } => {
-            let blockers = tables.blockers(key)?;
+            let blockers = tables.key_blockers(key)?;
             require(!blockers.retired, Conflict::Retired)?;
             require_unfrozen(blockers, key)?;
             unchanged()

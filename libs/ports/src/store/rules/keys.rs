@@ -5,7 +5,7 @@
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
 use super::freezes::require_unfrozen;
-use super::{Edit, Edits, Tables, require, store, unchanged};
+use super::{Edit, Edits, Tables, require, store_as_given, unchanged};
 use crate::store::{Conflict, KekWrite, KeyRow, RetirementWrite};
 use tally_domain::key::KeyState;
 use tally_domain::key::end::{RetirementState, key_digest};
@@ -14,12 +14,12 @@ use tally_domain::{KekNumber, KekState, KeyName, RequestId};
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
     let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
     require(free && tables.hsm_key(name)?.is_none() && tables.retirement_state(name)?.is_none(), Conflict::KeyExists)?;
-    store()
+    store_as_given()
 }
 
 pub fn activate(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     let key = tables.key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
-    if key.state == KeyState::Pending { store() } else { unchanged() }
+    if key.state == KeyState::Pending { store_as_given() } else { unchanged() }
 }
 
 pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -> Edits<'a> {
@@ -38,42 +38,44 @@ pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -
     Ok(vec![Edit::PutKey(name, row)])
 }
 
-pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+pub fn put_hsm_key(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     match tables.hsm_key(name)? {
         Some(stored) if stored.record == record => unchanged(),
-        None if tables.key(name)?.is_none() => store(),
+        None if tables.key(name)?.is_none() => store_as_given(),
         Some(_) | None => Err(Conflict::KeyExists.into()),
     }
 }
 
 /// Keeps the first quorum certificate, because any majority proves the same fact.
-pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+pub fn activate_hsm_key(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     let key = tables.hsm_key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
-    if key.certificate.is_none() { store() } else { unchanged() }
+    if key.certificate.is_none() { store_as_given() } else { unchanged() }
 }
 
 pub fn retirement(tables: &dyn Tables, name: &KeyName, write: &RetirementWrite) -> Edits<'static> {
     let state = tables.retirement_state(name)?;
     let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
     match write {
-        RetirementWrite::Certified { stage: retirement, .. } if state >= Some(retirement.certified()) => unchanged(),
+        RetirementWrite::Certified { stage: retirement, .. } if state >= Some(retirement.state_once_certified()) => {
+            unchanged()
+        }
         // A node that was unreachable may receive the destruction without the retirement. The nodes that voted for the
         // destruction had seen the retirement.
-        RetirementWrite::Certified { .. } => store(),
+        RetirementWrite::Certified { .. } => store_as_given(),
         RetirementWrite::Destroyable => {
             reached(RetirementState::Retired)?;
-            require_unfrozen(tables.blockers(name)?, name)?;
+            require_unfrozen(tables.key_blockers(name)?, name)?;
             unchanged()
         }
         RetirementWrite::EraseShare => {
             reached(RetirementState::Destroying)?;
-            require_unfrozen(tables.blockers(name)?, name)?;
-            let open = tables.key_epochs(name)?.into_iter().filter(|row| row.pending_share().is_some());
-            Ok(open.map(|row| super::epochs::discard(&row.record)).chain([Edit::Store]).collect())
+            require_unfrozen(tables.key_blockers(name)?, name)?;
+            let pending_epochs = tables.key_epochs(name)?.into_iter().filter(|row| row.pending_share().is_some());
+            Ok(pending_epochs.map(|row| super::epochs::discard(&row.record)).chain([Edit::Store]).collect())
         }
         RetirementWrite::Erased => {
             reached(RetirementState::Destroying)?;
-            store()
+            store_as_given()
         }
     }
 }
@@ -84,17 +86,17 @@ pub fn kek(tables: &dyn Tables, write: &KekWrite) -> Edits<'static> {
             let next = tables.last_kek_number(kek)?.map_or(KekNumber::FIRST, KekNumber::next);
             require(version.number == next && !tables.has_kek_id(version.id)?, Conflict::KekVersion)?;
             require(tables.hsm_key(kek)?.is_some(), Conflict::NoKey)?;
-            store()
+            store_as_given()
         }
         KekWrite::Change { kek, number, from, to, .. } => {
-            let begun = matches!(from, KekState::Destroying | KekState::Destroyed);
-            let revives = begun && to != from && *to != KekState::Destroyed;
+            let destruction_begun = matches!(from, KekState::Destroying | KekState::Destroyed);
+            let revives = destruction_begun && to != from && *to != KekState::Destroyed;
             require(tables.kek_state(kek, *number)? == Some(*from) && !revives, Conflict::KekState)?;
-            store()
+            store_as_given()
         }
         KekWrite::Use { kek, number, wrapped } => {
             require(tables.kek_state(kek, *number)? == Some(KekState::Enabled), Conflict::KekState)?;
-            if *wrapped { store() } else { unchanged() }
+            if *wrapped { store_as_given() } else { unchanged() }
         }
     }
 }

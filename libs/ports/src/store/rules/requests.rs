@@ -3,13 +3,13 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
+use super::{Edit, Edits, Read, RequestRef, Tables, require, store_as_given, unchanged};
 use crate::store::{Conflict, RequestState, ReserveId};
 use tally_domain::time::UnixMillis;
 
 pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);
-    let Some(stored) = tables.request(request)? else { return store() };
+    let Some(stored) = tables.request(request)? else { return store_as_given() };
     if stored.reserved_id.intent_digest == id.intent_digest {
         return set_refusal(tables, request, &stored.state, None, id.at);
     }
@@ -29,7 +29,7 @@ pub fn free<'a>(tables: &dyn Tables, request: RequestRef<'a>) -> Edits<'a> {
         return unchanged();
     }
     let activity = tables.activity(request)?;
-    if activity.voted || activity.attempted || activity.has_verdict || tables.objections(request)?.any() {
+    if activity.voted || activity.attempted || activity.has_verdict || tables.request_blockers(request)?.any() {
         return unchanged();
     }
     Ok(vec![Edit::Store, Edit::ClearPending(request)])
@@ -45,8 +45,8 @@ pub fn complete<'a>(tables: &dyn Tables, request: RequestRef<'a>, result: &[u8])
     match progress.result {
         Some(stored) if stored == result => unchanged(),
         Some(_) => Err(Conflict::Completed.into()),
-        None if progress.waited => Ok(vec![Edit::Store, Edit::ClearPending(request)]),
-        None => store(),
+        None if progress.awaited_approval => Ok(vec![Edit::Store, Edit::ClearPending(request)]),
+        None => store_as_given(),
     }
 }
 
@@ -63,7 +63,7 @@ fn set_refusal<'a>(
     reason: Option<&'a str>,
     at: UnixMillis,
 ) -> Edits<'a> {
-    if matches!(state, RequestState::Completed(_)) || tables.objections(request)?.any() {
+    if matches!(state, RequestState::Completed(_)) || tables.request_blockers(request)?.any() {
         return unchanged();
     }
     Ok(vec![Edit::SetRefusal { request, reason, at }])

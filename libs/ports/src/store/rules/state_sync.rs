@@ -7,7 +7,7 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
+use super::{Edit, Edits, Read, RequestBlockers, RequestRef, Tables, require, store_as_given, unchanged};
 use crate::store::{ApprovalWrite, Conflict, FreezeWrite, RetirementWrite, StateSyncWrite, SyncedKeyName, Write};
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyRecord;
@@ -30,7 +30,7 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
             )?)
         }
         Write::Vote { attempt, .. } => {
-            let inherited = require_open(tables, (&attempt.tenant, &attempt.request))?;
+            let inherited = require_not_rejected_or_cancelled(tables, (&attempt.tenant, &attempt.request))?;
             Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Voted)?)
         }
         // This node's previous machine may have released its partial signature.
@@ -38,11 +38,15 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
             let inherited = tables.inherited_request((&attempt.tenant, &attempt.request))?;
             Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Released)?)
         }
-        Write::ReserveBudget { tenant, claimant: by, .. } => require_open(tables, (tenant, &by.request)).map(drop),
-        Write::Approval(ApprovalWrite::NotRejected { tenant, request }) => {
-            require_open(tables, (tenant, request)).map(drop)
+        Write::ReserveBudget { tenant, claimant: by, .. } => {
+            require_not_rejected_or_cancelled(tables, (tenant, &by.request)).map(drop)
         }
-        Write::Approval(ApprovalWrite::MarkPending(row)) => require_open(tables, (&row.tenant, &row.request)).map(drop),
+        Write::Approval(ApprovalWrite::NotRejected { tenant, request }) => {
+            require_not_rejected_or_cancelled(tables, (tenant, request)).map(drop)
+        }
+        Write::Approval(ApprovalWrite::MarkPending(row)) => {
+            require_not_rejected_or_cancelled(tables, (&row.tenant, &row.request)).map(drop)
+        }
         Write::PutHsmKey { name, record, .. } => require_name(tables, name, |synced| synced.record == *record),
         // A retried key generation produces a different record.
         Write::PutPendingKey { name, request, .. } => require_name(tables, name, |synced| {
@@ -70,11 +74,11 @@ fn is_gated(write: &Write) -> bool {
 }
 
 /// Returns the synced state of a request. Fails if that state includes a rejection or a cancellation.
-fn require_open(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+fn require_not_rejected_or_cancelled(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
     let inherited = tables.inherited_request(request)?;
     if let Some(objection) = inherited.as_ref().and_then(|inherited| inherited.objection.as_ref()) {
         let rejected_by = objection.rejected_by.clone();
-        Objections { cancelled: rejected_by.is_none(), rejected_by }.require_none()?;
+        RequestBlockers { cancelled: rejected_by.is_none(), rejected_by }.require_none()?;
     }
     Ok(inherited)
 }
@@ -91,7 +95,7 @@ pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
             let before = tables.sync_sources()?.into_iter().find(|stored| stored.sync_source == row.sync_source);
             let follows = before.map_or(row.pages == 1, |before| !before.is_done() && row.pages == before.pages + 1);
             require(is_syncing && follows, Conflict::Backwards)?;
-            store()
+            store_as_given()
         }
         StateSyncWrite::Request(synced) => {
             let stored = tables.inherited_request((&synced.tenant, &synced.request))?;
@@ -100,32 +104,34 @@ pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
         }
         StateSyncWrite::AdoptHsmKey { name, row, .. } => match tables.hsm_key(name)? {
             Some(stored) if stored.record == row.record && stored.certificate.is_some() => unchanged(),
-            Some(stored) if stored.record == row.record => store(),
-            None if tables.key(name)?.is_none() => store(),
+            Some(stored) if stored.record == row.record => store_as_given(),
+            None if tables.key(name)?.is_none() => store_as_given(),
             Some(_) | None => Err(Conflict::KeyExists.into()),
         },
         StateSyncWrite::Finish => {
             let done = tables.sync_sources()?.iter().filter(|row| row.is_done()).count();
             require(tables.state_sync()?.is_some_and(|row| done >= row.needed as usize), Conflict::Syncing)?;
-            store()
+            store_as_given()
         }
         StateSyncWrite::Begin { .. }
         | StateSyncWrite::Reservation(..)
         | StateSyncWrite::PrunedBefore(..)
-        | StateSyncWrite::Name(_) => store(),
+        | StateSyncWrite::Name(_) => store_as_given(),
     }
 }
 
 /// Returns the record to store for a [`StateSyncWrite::Reservation`], given the claimant's existing reservations on the
 /// limit bucket. A reservation that several sync sources report is stored once.
 pub fn merge_synced_reservation(stored: &[VotedReservation], synced: &VotedReservation) -> VotedReservation {
-    let own = || stored.iter().filter(|stored| stored.claimant == synced.claimant);
-    match own().find(|stored| stored.intervals == synced.intervals) {
-        Some(same) => {
-            VotedReservation { first: same.first.min(synced.first), last: same.last.max(synced.last), ..same.clone() }
-        }
+    let claimant_reservations = || stored.iter().filter(|stored| stored.claimant == synced.claimant);
+    match claimant_reservations().find(|stored| stored.intervals == synced.intervals) {
+        Some(same) => VotedReservation {
+            first_issued_at: same.first_issued_at.min(synced.first_issued_at),
+            last_issued_at: same.last_issued_at.max(synced.last_issued_at),
+            ..same.clone()
+        },
         None => VotedReservation {
-            nth: own().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1),
+            nth: claimant_reservations().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1),
             ..synced.clone()
         },
     }

@@ -27,7 +27,7 @@ pub trait Tables {
     /// The other rows that a request has.
     fn activity(&self, request: RequestRef<'_>) -> Read<Activity>;
     /// A request's rejection and cancellation.
-    fn objections(&self, request: RequestRef<'_>) -> Read<Objections>;
+    fn request_blockers(&self, request: RequestRef<'_>) -> Read<RequestBlockers>;
     /// The approvers' verdicts on a request, ordered by approver.
     fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>>;
     /// One attempt.
@@ -53,7 +53,7 @@ pub trait Tables {
     /// Whether a freeze is known, in force or lifted.
     fn has_freeze(&self, name: &FreezeName) -> Read<bool>;
     /// The freezes and the retirement that may block a key.
-    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers>;
+    fn key_blockers(&self, key: &KeyName) -> Read<KeyBlockers>;
 
     /// This machine's state sync.
     fn state_sync(&self) -> Read<Option<StateSyncRow>>;
@@ -89,7 +89,7 @@ pub struct Progress {
     /// Its encoded result, if it has one.
     pub result: Option<Vec<u8>>,
     /// The request is pending approval, or expired while pending.
-    pub waited: bool,
+    pub awaited_approval: bool,
 }
 
 /// The actions recorded for a request, apart from the state in its own row.
@@ -108,14 +108,14 @@ pub struct Activity {
 
 /// The rejection or cancellation that permanently blocks a request.
 #[derive(Debug, Clone, Default)]
-pub struct Objections {
+pub struct RequestBlockers {
     /// The approver who rejected the request. If there are several, the first by name.
     pub rejected_by: Option<ApproverName>,
     /// Whether its client has cancelled it.
     pub cancelled: bool,
 }
 
-impl Objections {
+impl RequestBlockers {
     pub(super) fn any(&self) -> bool {
         self.rejected_by.is_some() || self.cancelled
     }

@@ -66,7 +66,7 @@ pub fn check_new_token(
 ) -> Result<(), TokenConflict> {
     let sealed = new.sealed.as_ref().map(|sealed| sealed.key) == data_key.map(|key| key.number);
     let indexed = new.fingerprints.len() == index_keys.len()
-        && index_keys.iter().all(|key| new.fingerprints.iter().any(|(under, _)| under == key));
+        && index_keys.iter().all(|key| new.fingerprints.iter().any(|(index_key, _)| index_key == key));
     require(sealed && indexed, TokenConflict::Keys)?;
     require(
         data_key.is_none_or(|key| key.seal_count.saturating_add(earlier) < DATA_KEY_SEALS_MAX),

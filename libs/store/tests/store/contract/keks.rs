@@ -24,7 +24,7 @@ fn version(number: u32, id: u8) -> KekVersion {
 }
 
 fn put(kek: &str, version: KekVersion) -> Write {
-    Write::Kek(KekWrite::Put { kek: key(kek), version, transfer: Some(vec![1, 2]) })
+    Write::Kek(KekWrite::Put { kek: key(kek), version, wrapped_for_standby: Some(vec![1, 2]) })
 }
 
 fn change(from: KekState, to: KekState) -> Write {
@@ -54,7 +54,7 @@ fn kek_versions_are_consecutive_and_never_share_a_key() {
         assert_commits(s, put("other", version(1, 3)));
         let rows = s.kek_versions(Some(&key("vault"))).unwrap();
         assert_eq!(rows.iter().map(|r| r.version).collect::<Vec<_>>(), [version(1, 1), version(2, 2)]);
-        assert_eq!((rows[0].transfer.as_deref(), rows[0].wraps), (Some(&[1, 2][..]), 0));
+        assert_eq!((rows[0].wrapped_for_standby.as_deref(), rows[0].wraps), (Some(&[1, 2][..]), 0));
         let all = s.kek_versions(None).unwrap();
         assert_eq!(
             all.iter().map(|r| (r.kek.as_str(), r.version.number.0)).collect::<Vec<_>>(),

@@ -215,7 +215,7 @@ impl WriteGenerator {
             0 => {
                 let (id, check_value) = (KekId([self.pick([1, 2, 3, 4]); 16]), KeyCheckValue([1, 2, 3]));
                 let version = KekVersion { number, id, check_value, state: Enabled, created_at: at };
-                KekWrite::Put { kek, version, transfer: Some(self.bytes()) }
+                KekWrite::Put { kek, version, wrapped_for_standby: Some(self.bytes()) }
             }
             1 => KekWrite::Use { kek, number, wrapped: self.pick([true, false]) },
             _ => KekWrite::Change { kek, number, from: self.pick(states), to: self.pick(states), at },

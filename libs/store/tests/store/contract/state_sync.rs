@@ -3,7 +3,7 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::inherited::{InheritedRequest, Objection};
+use tally_domain::inherited::{InheritedRequest, RejectionOrCancellation};
 use tally_domain::reservation::{Claimant, ReservationConflict, VotedReservation};
 use tally_domain::*;
 use tally_ports::store::StateSyncWrite::{AdoptHsmKey, Begin, Finish, Name, Progress, PrunedBefore, Request};
@@ -33,8 +33,8 @@ fn voted(n: u64, ranges: &[(u128, u128)]) -> VotedReservation {
         claimant: Claimant::of_intent(&tenant(), request(n), &Digest([0; 32])),
         nth: 1,
         intervals,
-        first: NOW,
-        last: NOW,
+        first_issued_at: NOW,
+        last_issued_at: NOW,
     }
 }
 
@@ -101,7 +101,7 @@ fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
 #[test]
 fn synced_request_ids_attempts_and_objections_are_permanent() {
     let alice = ApproverName::parse("alice").unwrap();
-    let objection = |rejected_by| Some(Objection { rejected_by, envelope: vec![1] });
+    let objection = |rejected_by| Some(RejectionOrCancellation { rejected_by, envelope: vec![1] });
     let first = [
         bound(2, b"other"),
         InheritedRequest { attempts: [(Attempt(1), vec![node("n1"), node("n3")])].into(), ..bound(3, b"intent") },
@@ -132,7 +132,8 @@ fn synced_request_ids_attempts_and_objections_are_permanent() {
 
 #[test]
 fn synced_reservations_conflict_like_local_ones_and_count_once() {
-    let (closed, later) = (BucketId(Digest([2; 32])), VotedReservation { last: NOW.plus(5), ..voted(1, &[(90, 95)]) });
+    let (closed, later) =
+        (BucketId(Digest([2; 32])), VotedReservation { last_issued_at: NOW.plus(5), ..voted(1, &[(90, 95)]) });
     let synced = [later.clone(), voted(1, &[(90, 95)]), voted(1, &[(0, 5)]), voted(2, &[(3, 6)])];
     for engine in engines() {
         let s = engine.store();
@@ -140,7 +141,7 @@ fn synced_reservations_conflict_like_local_ones_and_count_once() {
         sync(s, reservations.chain([PrunedBefore(closed, NOW), PrunedBefore(closed, UnixMillis(0))]));
         let memory = s.bucket(&BUCKET).unwrap();
         assert_eq!(
-            Vec::from_iter(memory.own(&later.claimant)),
+            Vec::from_iter(memory.reservations_of(&later.claimant)),
             [&later, &VotedReservation { nth: 2, ..synced[2].clone() }]
         );
         let refuses = |bucket, max, range, why| {

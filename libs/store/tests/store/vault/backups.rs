@@ -104,7 +104,7 @@ impl BackupDir {
                 file: Digest::of(b"key"),
                 newest_manifest_at: AT,
                 image,
-                transfers: vec![],
+                wrapped_for_standby: vec![],
             },
         );
         for page in self.key.pages.last().into_iter().chain(self.key.pages.iter().rev()) {

@@ -27,7 +27,7 @@ fn under(n: u64, key: u32) -> NewToken {
 }
 
 fn running(s: &SqliteStore, domain: &TokenDomain, kind: RotationKind) -> Running {
-    match Rotation::of(domain.clone(), s.rotation(domain, kind).unwrap().unwrap()) {
+    match Rotation::from_row(domain.clone(), s.rotation(domain, kind).unwrap().unwrap()) {
         Rotation::Running(running) => running,
         other => panic!("{other:?}"),
     }

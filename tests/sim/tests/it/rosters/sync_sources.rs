@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::cell::RefCell;
 use tally_domain::approval::Verdict;
-use tally_domain::inherited::{InheritedRequest, Objection};
+use tally_domain::inherited::{InheritedRequest, RejectionOrCancellation};
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_domain::reservation::horizon_ms;
 use tally_domain::{
@@ -96,8 +96,10 @@ fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_a
     cluster.run();
     cluster.freeze(&n(2), &world.freeze(2, &Scope::All));
     cluster.run();
-    let objection =
-        Some(Objection { rejected_by: ApproverName::parse("bob").ok(), envelope: rejection.encode_to_vec() });
+    let objection = Some(RejectionOrCancellation {
+        rejected_by: ApproverName::parse("bob").ok(),
+        envelope: rejection.encode_to_vec(),
+    });
     let other = InheritedRequest::new(tenant.clone(), RequestId([3; 16]), Digest([3; 32]));
     let forged = InheritedRequest { objection: objection.clone(), ..other.clone() }.to_bytes();
     cluster.falsify_pages(&n(1), move |page| page.requests = vec![forged.clone()]);

@@ -21,7 +21,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Converts a logged verdict. Returns `None` if the bundle's rules were not evaluated.
-    fn of(verdict: &Verdict) -> Option<Self> {
+    fn from_verdict(verdict: &Verdict) -> Option<Self> {
         let (verdict, reason, rule) = match verdict {
             Verdict::Permitted { rule } => ("permit", String::new(), rule.clone()),
             Verdict::Refused { reason, rule, .. } => {
@@ -71,11 +71,11 @@ impl Timeline {
     /// excluded.
     pub fn approvers(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<ApproverName>, BTreeSet<ApproverName>) {
         let by = |verdict| {
-            let counts = move |approval: &&Approval| {
+            let is_counted = move |approval: &&Approval| {
                 let is_valid = approval.expires_at > at || verdict == approval::Verdict::Reject;
                 approval.verdict == verdict && approval.intent_digest == intent && is_valid
             };
-            self.approvals.iter().filter(counts).map(|approval| approval.approver.clone()).collect()
+            self.approvals.iter().filter(is_counted).map(|approval| approval.approver.clone()).collect()
         };
         (by(approval::Verdict::Approve), by(approval::Verdict::Reject))
     }
@@ -89,11 +89,11 @@ impl Timeline {
             let reason = Reason::Rejected.as_str().into();
             return Some(Outcome { verdict: "deny", reason, rule: String::new() });
         }
-        Outcome::of(&logged.verdict)
+        Outcome::from_verdict(&logged.verdict)
     }
 
     fn record_decision(&mut self, index: u64, logged: &LoggedDecision) {
-        let by_rule = Outcome::of(&logged.verdict).is_some();
+        let by_rule = Outcome::from_verdict(&logged.verdict).is_some();
         if by_rule || !self.by_rule {
             self.decision_index = if by_rule { index } else { self.decision_index.min(index) };
             self.by_rule |= by_rule;

@@ -13,7 +13,8 @@ pub struct Windows(HashMap<BucketId, Window>);
 #[derive(Debug, Default)]
 struct Window {
     charges: VecDeque<(UnixMillis, Digest, u128)>,
-    /// The amount that each claimant holds. Mutually exclusive requests, such as two EVM transactions with the same nonce, share a claimant and are charged once, at the largest amount.
+    /// The amount that each claimant holds. Mutually exclusive requests, such as two EVM transactions with the same
+    /// nonce, share a claimant and are charged once, at the largest amount.
     by_claimant: HashMap<Digest, u128>,
     sum: u128,
 }
@@ -34,7 +35,7 @@ impl Windows {
             let window = self.0.entry(charge.bucket).or_default();
             let before = window.by_claimant.remove(&by.exclusion_key).unwrap_or(0);
             if before > 0 {
-                window.charges.retain(|(_, once, _)| *once != by.exclusion_key);
+                window.charges.retain(|(_, charged_key, _)| *charged_key != by.exclusion_key);
             }
             let amount = charge.amount.max(before);
             window.sum = window.sum.saturating_sub(before).saturating_add(amount);
@@ -45,16 +46,18 @@ impl Windows {
 }
 
 impl Window {
-    fn usage(&mut self, charge: &Charge, own: Digest, at: UnixMillis) -> BucketSnapshot {
+    fn usage(&mut self, charge: &Charge, claimant_key: Digest, at: UnixMillis) -> BucketSnapshot {
         let expiry = |charged_at: UnixMillis| charged_at.plus(horizon_ms(charge.window_ms));
-        while let Some((_, once, amount)) = self.charges.pop_front_if(|(charged_at, ..)| expiry(*charged_at) <= at) {
+        while let Some((_, charged_key, amount)) =
+            self.charges.pop_front_if(|(charged_at, ..)| expiry(*charged_at) <= at)
+        {
             self.sum = self.sum.saturating_sub(amount);
-            self.by_claimant.remove(&once);
+            self.by_claimant.remove(&charged_key);
         }
-        let used = self.sum.saturating_sub(self.by_claimant.get(&own).copied().unwrap_or(0));
+        let used = self.sum.saturating_sub(self.by_claimant.get(&claimant_key).copied().unwrap_or(0));
         let mut left = charge.max.saturating_sub(used);
         let mut available_at = None;
-        for (charged_at, _, amount) in self.charges.iter().filter(|(_, once, _)| *once != own) {
+        for (charged_at, _, amount) in self.charges.iter().filter(|(_, charged_key, _)| *charged_key != claimant_key) {
             if left >= charge.amount {
                 break;
             }

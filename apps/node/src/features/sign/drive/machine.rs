@@ -57,7 +57,8 @@ pub trait SessionMachine: Send + 'static {
 /// milliseconds. A voter that misses the timeout is unreachable, and another round would wait for the same voter.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How much longer members wait for the leader to forward the quorum's votes, so that the leader gives up first and says why.
+/// How much longer members wait for the leader to forward the quorum's votes, so that the leader gives up first and
+/// says why.
 const LEADER_GRACE: Duration = Duration::from_secs(1);
 
 impl SessionMachine for SignSession {

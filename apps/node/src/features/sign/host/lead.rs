@@ -45,19 +45,19 @@ impl LeaderHost for NodeHost {
 
     async fn decide_with_approvals(
         &self,
-        opened: &VerifiedIntent,
+        verified: &VerifiedIntent,
         origin: &Origin,
         admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
-        match approval::decide_with_approvals(&self.ctx, opened, admit).await {
+        match approval::decide_with_approvals(&self.ctx, verified, admit).await {
             Ok(permit) => Ok(permit),
-            Err(refusal) => Err(approval::queue_or_refuse(&self.ctx, opened, origin.clone(), refusal).await),
+            Err(refusal) => Err(approval::queue_or_refuse(&self.ctx, verified, origin.clone(), refusal).await),
         }
     }
 
-    async fn log_received(&self, opened: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
-        let entries = vec![decisions::received(&self.ctx, opened, origin.clone())];
-        commit(&self.ctx, WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: entries }).await
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
+        let entries = vec![decisions::received(&self.ctx, verified, origin.clone())];
+        commit(&self.ctx, WriteBatch { writes: vec![decisions::reserve_id(verified)], log_entries: entries }).await
     }
 
     async fn log_budget_exhausted(
@@ -72,9 +72,9 @@ impl LeaderHost for NodeHost {
     }
 
     async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
-        let (ctx, opened) = (&self.ctx, permit.subject().verified());
+        let (ctx, verified) = (&self.ctx, permit.subject().verified());
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
-        decisions::log_budget_available(ctx, opened, origin, permit.rule(), || self.summary(permit), usage).await
+        decisions::log_budget_available(ctx, verified, origin, permit.rule(), || self.summary(permit), usage).await
     }
 
     fn former_holders(&self, intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
@@ -107,10 +107,10 @@ impl LeaderHost for NodeHost {
         .await;
     }
 
-    async fn request_reports(&self, peers: &[NodeName], opened: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
-        let epoch = self.ctx.keys.get(&opened.intent().key).map_or(0, |held| held.record.epoch.0);
+    async fn request_reports(&self, peers: &[NodeName], verified: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
+        let epoch = self.ctx.keys.get(&verified.intent().key).map_or(0, |entry| entry.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
-            let request = v1::RecoverRequest { intent: Some(wire::envelope_out(opened.envelope())), epoch };
+            let request = v1::RecoverRequest { intent: Some(wire::envelope_out(verified.envelope())), epoch };
             let mut response =
                 self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
             self.ctx.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));

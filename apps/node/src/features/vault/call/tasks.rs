@@ -32,19 +32,19 @@ const SHREDDED_MAX: u32 = 1_000;
 pub struct Worker<'a> {
     pub ctx: &'a Arc<VaultContext>,
     pub loaded: Arc<LoadedDomain>,
-    pub started: ClearedPermit<TokenCall>,
+    pub cleared: ClearedPermit<TokenCall>,
     pub running: &'a RunningRequest,
 }
 
 impl Worker<'_> {
     /// Stores a card number and returns a card token for it.
     pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
-        let Self { ctx, loaded, started, running } = self;
+        let Self { ctx, loaded, cleared, running } = self;
         let response = |token: &CardToken, created| {
             let (rule, home) = self.rule_and_home();
             v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
         };
-        let issue = Issuance::prepare(ctx, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        let issue = Issuance::prepare(ctx, &cleared.intent().client, loaded.clone(), vec![Ok(card)]).await?;
         issue.refusal().map_or(Ok(()), Err)?;
         let batch = |writes, outcomes: &[IssueOutcome]| {
             let (outcome, result) = match outcomes.first() {
@@ -53,7 +53,7 @@ impl Worker<'_> {
                 }
                 _ => (TokenOutcome { tokens: vec![], rows: 1, refused: 1, created: None }, None),
             };
-            running.with_permit(started.batch(writes, outcome, result, &ctx.boot, now()))
+            running.with_permit(cleared.batch(writes, outcome, result, &ctx.boot, now()))
         };
         match issue.commit(ctx, batch).await?.pop().ok_or(Reason::Bug)? {
             IssueOutcome::Token { token, created } => Ok(response(&token, created)),
@@ -63,20 +63,25 @@ impl Worker<'_> {
 
     /// Reveals a card number, or part of it. The same intent reveals it again, is logged again, and counts as one use.
     pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
-        let (token, is_counted) = (row.token.clone(), row.uses_left.is_some());
-        if is_counted {
+        let (token, has_use_limit) = (row.token.clone(), row.uses_left.is_some());
+        if has_use_limit {
             hsm_backup::check_backup_dir(&self.ctx.hsm_backup)?;
         }
         let pan = self.decrypt(row).await?;
         let (rule, home) = self.rule_and_home();
         let message = v1::RevealResponse { rule, home, value: Vec::new() }.encode_to_vec();
-        let first = self.running.previous_result.is_none();
-        let count = VaultWrite::Use { domain: self.loaded.domain.clone(), token: token.clone(), at: now() };
-        self.record(first.then_some(count), TokenOutcome::one(token), first.then(|| message.clone())).await?;
+        let is_first_reveal = self.running.previous_result.is_none();
+        let use_write = VaultWrite::Use { domain: self.loaded.domain.clone(), token: token.clone(), at: now() };
+        self.record(
+            is_first_reveal.then_some(use_write),
+            TokenOutcome::one(token),
+            is_first_reveal.then(|| message.clone()),
+        )
+        .await?;
         self.running.announce_if_approved(&message);
-        if is_counted {
+        if has_use_limit {
             // A restore must not undo the counted use.
-            hsm_backup::wait_until_saved(&self.ctx.hsm_backup, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(&self.ctx.hsm_backup, &self.cleared.intent().key).await?;
         }
         Ok(Reply { message, secret: Some(vault::revealed_bytes(pan, form)) })
     }
@@ -182,11 +187,11 @@ impl Worker<'_> {
         result: Option<Vec<u8>>,
     ) -> Result<(), Refusal> {
         let writes = write.into_iter().map(Write::Vault).collect();
-        self.running.record(self.started.batch(writes, outcome, result, &self.ctx.boot, now())).await
+        self.running.record(self.cleared.batch(writes, outcome, result, &self.ctx.boot, now())).await
     }
 
     fn rule_and_home(&self) -> (String, String) {
-        (self.started.rule().into(), self.ctx.name().to_string())
+        (self.cleared.rule().into(), self.ctx.name().to_string())
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Index {
     reservations: BTreeMap<Slot, VotedReservation>,
     claimants: BTreeMap<Digest, Vec<Slot>>,
     starts_by_size: BTreeMap<SizeClass, BTreeMap<(u128, Slot), u128>>,
-    ages: BTreeSet<(UnixMillis, Slot)>,
+    by_last_issued: BTreeSet<(UnixMillis, Slot)>,
     total: Units,
 }
 
@@ -45,11 +45,11 @@ impl Index {
     }
 
     /// A claimant's reservations, ordered by request and number.
-    pub(super) fn of(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> + Clone {
-        self.of_exclusion_key(&claimant.exclusion_key)
+    pub(super) fn by_claimant(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> + Clone {
+        self.by_exclusion_key(&claimant.exclusion_key)
     }
 
-    fn of_exclusion_key(&self, exclusion_key: &Digest) -> impl Iterator<Item = &VotedReservation> + Clone {
+    fn by_exclusion_key(&self, exclusion_key: &Digest) -> impl Iterator<Item = &VotedReservation> + Clone {
         self.claimants.get(exclusion_key).into_iter().flatten().filter_map(|slot| self.reservations.get(slot))
     }
 
@@ -60,12 +60,12 @@ impl Index {
     }
 
     /// Ranges that start within this one.
-    pub(super) fn within(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
+    pub(super) fn starting_within(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
         self.starting_in(move |_| range.from(), range.to())
     }
 
     /// Ranges that end after this unit.
-    pub(super) fn beyond(&self, unit: u128) -> impl Iterator<Item = (Interval, &VotedReservation)> {
+    pub(super) fn ending_after(&self, unit: u128) -> impl Iterator<Item = (Interval, &VotedReservation)> {
         self.starting_in(move |longest| unit.saturating_sub(longest), u128::MAX)
             .filter(move |(range, _)| range.to() > unit)
     }
@@ -85,12 +85,12 @@ impl Index {
 
     /// Reservations issued at least a horizon away from `at`.
     fn outside_horizon(&self, at: UnixMillis, horizon_ms: u64) -> impl Iterator<Item = &VotedReservation> {
-        let early = self.ages.range(..=(at.minus(horizon_ms), Slot::MAX));
-        let late = self.ages.range((at.plus(horizon_ms), 0)..);
+        let early = self.by_last_issued.range(..=(at.minus(horizon_ms), Slot::MAX));
+        let late = self.by_last_issued.range((at.plus(horizon_ms), 0)..);
         early
             .chain(late)
             .filter_map(|(_, slot)| self.reservations.get(slot))
-            .filter(move |v| !v.is_near(at, horizon_ms))
+            .filter(move |v| !v.is_within_horizon(at, horizon_ms))
     }
 
     /// Units that others reserved within a horizon of `at`. Only each claimant's largest reservation counts.
@@ -100,17 +100,18 @@ impl Index {
             .map(|v| &v.claimant.exclusion_key)
             .filter(|other| **other != claimant.exclusion_key)
             .collect();
-        let mut reserved_by_others = self.total.minus(largest_reservation(self.of(claimant)));
+        let mut reserved_by_others = self.total.minus(largest_reservation(self.by_claimant(claimant)));
         for other in outside_horizon {
-            let near = largest_reservation(self.of_exclusion_key(other).filter(|v| v.is_near(at, horizon_ms)));
-            reserved_by_others = reserved_by_others.minus(largest_reservation(self.of_exclusion_key(other))).plus(near);
+            let near =
+                largest_reservation(self.by_exclusion_key(other).filter(|v| v.is_within_horizon(at, horizon_ms)));
+            reserved_by_others = reserved_by_others.minus(largest_reservation(self.by_exclusion_key(other))).plus(near);
         }
         reserved_by_others.saturated()
     }
 
     /// Inserts a reservation, replacing any with the same request and number.
     pub(super) fn put(&mut self, voted: VotedReservation) {
-        let before = largest_reservation(self.of(&voted.claimant));
+        let before = largest_reservation(self.by_claimant(&voted.claimant));
         let sort_key = |voted: &VotedReservation| (voted.claimant.request, voted.nth);
         let existing = self.claimants.get(&voted.claimant.exclusion_key).into_iter().flatten();
         let same = existing
@@ -124,35 +125,35 @@ impl Index {
         for range in &voted.intervals {
             self.starts_by_size.entry(size(*range)).or_default().insert((range.from(), slot), range.to());
         }
-        self.ages.insert((voted.last, slot));
-        let (claimant, own) = (voted.claimant.clone(), sort_key(&voted));
+        self.by_last_issued.insert((voted.last_issued_at, slot));
+        let (claimant, new_sort_key) = (voted.claimant.clone(), sort_key(&voted));
         self.reservations.insert(slot, voted);
         let mut slots = self.claimants.remove(&claimant.exclusion_key).unwrap_or_default();
         let at = slots
             .iter()
-            .filter(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) < own))
+            .filter(|slot| self.reservations.get(slot).is_some_and(|existing| sort_key(existing) < new_sort_key))
             .count();
         slots.insert(at, slot);
         self.claimants.insert(claimant.exclusion_key, slots);
-        self.total = self.total.minus(before).plus(largest_reservation(self.of(&claimant)));
+        self.total = self.total.minus(before).plus(largest_reservation(self.by_claimant(&claimant)));
     }
 
     /// Drops reservations that were last issued before `time`.
     pub(super) fn drop_before(&mut self, time: UnixMillis) {
-        while let Some((last, slot)) = self.ages.first().copied()
+        while let Some((last, slot)) = self.by_last_issued.first().copied()
             && last < time
         {
             let Some(claimant) = self.reservations.get(&slot).map(|voted| voted.claimant.clone()) else { break };
-            let before = largest_reservation(self.of(&claimant));
+            let before = largest_reservation(self.by_claimant(&claimant));
             self.remove(slot);
-            self.total = self.total.minus(before).plus(largest_reservation(self.of(&claimant)));
+            self.total = self.total.minus(before).plus(largest_reservation(self.by_claimant(&claimant)));
         }
     }
 
     /// Removes a reservation from all indexes. The caller updates `total`.
     fn remove(&mut self, slot: Slot) {
         let Some(voted) = self.reservations.remove(&slot) else { return };
-        self.ages.remove(&(voted.last, slot));
+        self.by_last_issued.remove(&(voted.last_issued_at, slot));
         for range in &voted.intervals {
             if let Some(starts_by_size) = self.starts_by_size.get_mut(&size(*range)) {
                 starts_by_size.remove(&(range.from(), slot));
