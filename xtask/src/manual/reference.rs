@@ -50,9 +50,16 @@ pub fn check(root: &Path, programs: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Joins string literals that continue after a backslash, as the compiler does.
+fn join_continued(source: &str) -> String {
+    source.split("\\\n").map(str::trim_start).collect()
+}
+
 /// The path and the new text of each page that is out of date.
 fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, String)>> {
-    let source = |path: &str| read(&root.join(path));
+    let source = |path: &str| {
+        read(&root.join(path)).map(|text| if path.ends_with(".rs") { join_continued(&text) } else { text })
+    };
     let mut config = source("apps/node/src/config.rs")?;
     for file in files_below(&root.join("apps/node/src/config"))? {
         config += &read(&file)?;
