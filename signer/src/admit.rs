@@ -46,7 +46,7 @@ pub fn admit_create(
     let spec = KeySpec::from_bytes(intent.order(Action::CreateKey)?).map_err(|_| {
         Refusal::new(Reason::ParameterRange).with(
             "detail",
-            "the scheme, purpose or threshold is invalid; the threshold must satisfy 2 <= t <= n <= 16, 2t > n",
+            "the scheme, purpose or threshold is invalid; the threshold must be a majority of 2 to 16 share holders",
         )
     })?;
     if spec.purpose != intent.purpose {

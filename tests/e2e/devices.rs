@@ -56,7 +56,7 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
     (0..3).for_each(|i| cluster.kill(i));
     let drilled = cluster.run_text(0, &format!("tally recovery drill {} {}", backup_dir(0), recovery_share_args(0)));
     assert!(
-        drilled.matches("matches its public share").count() == 2 && drilled.matches("rows: 1,").count() == 2,
+        drilled.matches("matches its public share").count() == 2 && drilled.matches("deleted cards): 1,").count() == 2,
         "{drilled}"
     );
     assert!(drilled.contains("ok      key luna-vault") && !drilled.contains("NOT backed up"), "{drilled}");

@@ -300,7 +300,7 @@ fn list(domains: &[DomainInfo]) -> CommandOutput {
 fn domain_text(d: &DomainInfo) -> String {
     let mut lines = vec![field("domain", &d.name), field("state", &d.state), field("home", &d.home)];
     if !d.format.is_empty() {
-        lines.push(field("tokens", format!("{}, {}, {}", d.format, d.reuse, d.mode)));
+        lines.push(field("tokens", format!("format {}, reuse {}, mode {}", d.format, d.reuse, d.mode)));
     }
     lines.extend(d.uses.map(|uses| field("uses", uses)));
     lines.extend(d.life_s.map(|life| field("token lifetime", format!("{life} s"))));
@@ -308,7 +308,7 @@ fn domain_text(d: &DomainInfo) -> String {
         lines.push(field("brands", d.brands.join(", ")));
     }
     for key in &d.keys {
-        let count = if key.key == "index" { String::new() } else { format!(", {} depend on it", key.dependents) };
+        let unit = if key.key == "data" { "card token(s)" } else { "data key(s)" }; let count = if key.key == "index" { String::new() } else { format!(", protects {} {unit}", key.dependents) };
         let name = format!("{} key {}", key.key, key.version);
         lines.push(field(&name, format!("{}{count}, created {}", key.state, utc(key.made_at))));
     }

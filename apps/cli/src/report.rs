@@ -37,7 +37,7 @@ impl Report {
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let period = self.since..self.until.unwrap_or_else(now);
         if period.is_empty() {
-            return Err(UsageError("the period must begin before it ends, and before now".into()).into());
+            return Err(UsageError("the report's period must begin before it ends, and before now".into()).into());
         }
         let tenants = if self.all_tenants { Tenants::All } else { Tenants::Own };
         let report =

@@ -35,7 +35,7 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
         ensure!(signed.count() == record.participants.len(), RecoveryError::Damaged { field: "certificate" });
         return Ok(format!("the quorum certificate of `{name}`, epoch {version}, matches its key record"));
     }
-    Ok(format!("the {} file of `{name}` decrypts", kind.as_str()))
+    Ok(format!("the backup file `{}.*` of `{name}` decrypts", kind.as_str()))
 }
 
 /// Returns the readable backups of one kind.

@@ -113,7 +113,7 @@ pub enum ChainError {
         count: usize,
     },
     /// The payload names a derivation path that is not at or below the intent's path.
-    #[error("path {path} does not begin with the request's path {account}")]
+    #[error("derivation path {path} does not begin with the request's path {account}")]
     OutsideAccount {
         /// The path in the payload.
         path: DerivationPath,

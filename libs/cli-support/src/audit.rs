@@ -153,7 +153,7 @@ pub fn verify(
         }
     }
     if logs.is_empty() && damaged.is_empty() {
-        return Err(UsageError(format!("{} holds no exported log", dir.display())).into());
+        return Err(UsageError(format!("{} holds no exported log; pass the parent directory, which has one subdirectory for each node", dir.display())).into());
     }
     let (bundles, later_bundles) = chain::verify_chain(first, &logs);
     let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&later_bundles).map(BundleApprovers).collect();
@@ -177,8 +177,8 @@ pub fn verify(
 pub fn counts(report: &Report) -> String {
     let pending_count = pending_count(report);
     format!(
-        "{} entries, {} intents, {} permits, {} refusals, {pending_count} pending approval, {} releases, \
-         {} signatures, {} keys, {} wraps, {} cards",
+        "{} entries, {} intents, {} permits, {} refusals, {pending_count} needed approval, {} releases, \
+         {} signatures, {} keys, {} wraps, {} card token operations",
         report.entries,
         report.intents,
         report.permits.len(),
@@ -328,7 +328,7 @@ mod tests {
             tokens: 0,
             warnings: Vec::new(),
         };
-        assert!(counts(&report).contains("0 permits, 1 refusals, 2 pending approval, 0 releases, 0 signatures"));
+        assert!(counts(&report).contains("0 permits, 1 refusals, 2 needed approval, 0 releases, 0 signatures"));
         let json = to_json(&report);
         assert_eq!((&json["waiting_for_persons"], json["refusals"].as_array().unwrap().len()), (&json!(2), 3));
     }

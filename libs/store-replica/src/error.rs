@@ -74,7 +74,7 @@ pub enum ReplicaError {
          see docs/operate/replicas.md"
     )]
     Damaged { what: String },
-    #[error("table {table} is not the same after the move; the store stays where it was")]
+    #[error("table {table} is not the same after the move to the other database; the store stays where it was")]
     TableMismatch { table: String },
     #[error("this replica is no longer the owner: {0}")]
     LeaseLost(LeaseLoss),

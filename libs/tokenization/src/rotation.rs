@@ -44,7 +44,7 @@ struct Position {
 
 /// A page does not follow the previous one, which indicates a bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a page of a rotation does not follow the previous page")]
+#[error("a key rotation's page of records does not continue from the previous page")]
 pub struct PageOutOfOrder;
 
 impl Rotation {

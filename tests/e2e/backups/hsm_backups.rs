@@ -55,7 +55,7 @@ pub async fn fill_through_crashes(cluster: &mut Cluster) -> ClientData {
     let dies_with = async |cluster: &mut Cluster, rows: u32, place: &str| {
         cluster.wait_for_crash(0).await;
         let output_text = cluster.run_text(0, &verify);
-        assert!(output_text.contains(&format!("matches its fingerprints: {rows};")), "{place}: {output_text}");
+        assert!(output_text.contains(&format!("decrypted and verified: {rows};")), "{place}: {output_text}");
     };
     dies_with(cluster, 1, "backup-page.after").await;
     for (place, rows) in [

@@ -37,7 +37,7 @@ pub fn backup_dir_verifies_offline(cluster: &Cluster) {
         assert!(output_text.contains(wanted) && !output_text.contains(CANARY), "{output_text}");
     };
     for domain in ["domain.twice.", "cards.by-subject."] {
-        verify(0, domain, "rows: 1, with a card number that decrypts and matches its fingerprints: 1");
+        verify(0, domain, "card token records (including deleted cards): 1, card numbers decrypted and verified: 1");
     }
     verify(0, "resident.rsa", "signs for the recorded public key");
     verify(1, "kek.vault.", "check values: 1; NOT backed up: KEK version 1");

@@ -85,15 +85,15 @@ impl Shares {
         let request = store.prepare(client, params, self.request_id)?;
         let intent = request.intent.intent();
         out.print_line(&format!("{}\n{}", plan.text(), field("request", intent.request_id)));
-        let progress = Progress::start("1/2 creating new shares; Ctrl-C keeps the old ones", None);
+        let progress = Progress::start("step 1 of 2: creating new shares; Ctrl-C keeps the old ones", None);
         let mut outcome = client.prepare_shares(&request.intent).await;
         drop(progress);
         if let Ok(prepared @ NewShares { switched: false, .. }) = &outcome {
             if self.prepare {
                 return Ok(plan.render(intent, prepared));
             }
-            out.print_line(&format!("1/2 new shares are stored at {}", join_names(&plan.after.nodes)));
-            let _progress = Progress::start("2/2 switching", None);
+            out.print_line(&format!("step 1 of 2: new shares are stored at {}", join_names(&plan.after.nodes)));
+            let _progress = Progress::start("step 2 of 2: switching to the new shares", None);
             outcome = client.change_shares(&request.intent).await;
         }
         if let Err(ClientError::Refused(refused)) = &mut outcome
@@ -174,7 +174,7 @@ impl Plan {
                 format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.after),
                 field(
                     "backups",
-                    "t backups of the old shares can still reconstruct the key: see `tally recovery status`",
+                    "old backups from a threshold of nodes can still reconstruct the key: see `tally recovery status`",
                 ),
             ]
         } else {

@@ -36,7 +36,7 @@ impl Holder {
             // JSON output keeps the string "is away", because scripts written for earlier versions may match it.
             (_, Some("is away")) => Some(format!("{} is unreachable", self.node)),
             (_, Some(unavailable)) => Some(format!("{} {unavailable}", self.node)),
-            (None, None) => Some(format!("whether {} has its share is not known", self.node)),
+            (None, None) => Some(format!("{} has not reported its share's state", self.node)),
             (Some(_), None) => None,
         }
     }
@@ -195,7 +195,7 @@ impl SignerHealth {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let which = if self.keys.len() == 1 { "key" } else { "keys" };
+        let which = if self.keys.len() == 1 { "key" } else { "each of the keys" };
         format!("{which} {}{more}: {}", named.join(", "), self.describe())
     }
 
@@ -292,7 +292,7 @@ mod tests {
         let all = verdict(vec![report_from("node-1", [GOOD; 3]), report_from("node-2", [GOOD; 3])]);
         assert_eq!(all, (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
         let silent = verdict(vec![report_from("node-1", [GOOD, GOOD, ("", "")])]);
-        let line = "key hot: signs with any 2 of node-1, node-2, node-3; whether node-3 has its share is not known";
+        let line = "key hot: signs with any 2 of node-1, node-2, node-3; node-3 has not reported its share's state";
         assert_eq!(silent, (true, line.into()));
     }
 

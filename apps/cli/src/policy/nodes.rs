@@ -109,7 +109,7 @@ impl Nodes {
             let mut node = find_node(name)?.clone();
             let next = node.next_tls_spki_sha256.take();
             node.tls_spki_sha256 =
-                next.ok_or_else(|| UsageError(format!("{name} has one TLS key; add the new one first")))?;
+                next.ok_or_else(|| UsageError(format!("{name} has one TLS key; add the new one first, then drop the old one")))?;
             changed.push(node);
         }
         self.remove.iter().try_for_each(|name| find_node(name).map(drop))?;

@@ -43,7 +43,7 @@ pub async fn run(client: &Client) -> CommandOutput {
     );
     if reports().any(|backups| backups.old_count > 0) {
         text.push(
-            "Any t old backups of one epoch can still reconstruct the key. At each node: tally recovery prune \
+            "Old backups of one epoch from a threshold of nodes can still reconstruct the key. At each node: tally recovery prune \
              BACKUP_DIR --node NODE"
                 .into(),
         );
@@ -59,7 +59,7 @@ fn status_text(b: &BackupsInfo) -> String {
     let ago = |at: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
     let verdict = if b.is_healthy() { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
-        "{}{verdict}: {} to back up, {} missing, {} old",
+        "{}{verdict}: {} backups expected, {} missing, {} old",
         b.node, b.item_count, b.missing_count, b.old_count
     )];
     lines.push(field(

@@ -141,7 +141,7 @@ pub enum PsbtFault {
     #[error("the previous transaction is not the one that the input spends: its id differs")]
     TxidMismatch,
     /// The previous transaction has fewer outputs.
-    #[error("it spends output {index} of a previous transaction that has {outputs}")]
+    #[error("it spends output {index} of a previous transaction that has {outputs} output(s)")]
     NoSuchOutput {
         /// The outpoint's index.
         index: u32,

@@ -114,7 +114,7 @@ pub enum Fault {
     #[error("the file binds too many namespaces; keep only the pain.001 namespace")]
     TooManyNamespaces,
     /// Elements are nested too deeply.
-    #[error("elements are nested more than {} deep", DEPTH_MAX)]
+    #[error("the file's XML elements are nested more than {} deep", DEPTH_MAX)]
     TooDeep,
     /// More than [`ELEMENTS_MAX`].
     #[error("the file has more than {} elements; send the payments in several files", ELEMENTS_MAX)]

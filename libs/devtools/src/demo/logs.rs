@@ -25,7 +25,7 @@ pub async fn run(tour: &Tour) -> StepReport {
 
     flipped_copy(&good, &bad)?;
     match audit::verify(&bad, &first, Coverage::All)? {
-        Ok(_) => bail!("a flipped byte was not found"),
+        Ok(_) => bail!("verification did not detect the byte that the demo changed in an audit log"),
         Err(findings) => {
             let first = findings.first().context("no finding was named")?;
             lines.push(format!("one byte flipped in a copy: {first}"));

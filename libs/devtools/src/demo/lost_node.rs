@@ -42,7 +42,7 @@ pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     let (domain, ..) = token::create_domain(&lost).await?;
     let card = token::tokenize(&lost, &domain).await?;
     let (hot, key_line) = create(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
-    let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "the PATH", None)?);
+    let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "", None)?);
     wait_for_backups(&lost, &domain).await?;
     let lines =
         RefCell::new(vec![key_line, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);

@@ -31,7 +31,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
     let refused = match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => refused,
         Err(other) => return Err(other).context("expected UNAVAILABLE SIGNERS"),
-        Ok(_) => bail!("one node alone signed"),
+        Ok(_) => bail!("one node alone signed, although the key's threshold requires more"),
     };
     // The key has a velocity limit, so there are too few signers and too few voters. Either error may come first.
     let too_few = matches!(refused.reason, Reason::Signers | Reason::Voters);
@@ -105,7 +105,7 @@ pub async fn restart(tour: &mut Tour) -> StepReport {
     cluster.start_all()?;
     cluster.wait_ready(client).await?;
     let client = tour.client()?;
-    let Some(done) = &tour.transfer else { bail!("there is no signed transfer") };
+    let Some(done) = &tour.transfer else { bail!("this demo step needs the transfer that an earlier step signs, but none was signed") };
     sign::expect_same_result(client, done).await?;
     let mut lines = sign::one_transfer(tour, 12).await?;
     lines.extend(sign::message(tour).await?);

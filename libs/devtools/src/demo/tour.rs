@@ -266,7 +266,7 @@ pub async fn create(
     let created = client.create_key(&intent).await?;
     let key = created.key;
     let KeyBacking::Threshold { scheme: actual_scheme, threshold, .. } = &key.backing else {
-        bail!("no threshold key was made")
+        bail!("this demo step needs the threshold key from an earlier step, but none was created")
     };
     ensure!(
         *actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold,

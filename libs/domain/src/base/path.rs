@@ -13,10 +13,10 @@ pub struct DerivationPath(Vec<u32>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadPath {
     /// Not of the form `m/0/7`.
-    #[error("a path looks like `m/0/7`: `m`, then non-negative numbers")]
+    #[error("a derivation path looks like `m/0/7`: `m`, then non-negative numbers")]
     Syntax,
     /// More steps than allowed.
-    #[error("a path has at most {} steps", DerivationPath::MAX_DEPTH)]
+    #[error("a derivation path has at most {} steps", DerivationPath::MAX_DEPTH)]
     TooDeep,
     /// A step at or above 2^31.
     #[error("hardened steps need the whole private key, which no machine has; use numbers below 2^31")]

@@ -199,16 +199,16 @@ impl Reservations {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadReservation {
     /// Not canonical protobuf of the known fields.
-    #[error("the reservation is malformed")]
+    #[error("the velocity limit reservation is malformed")]
     Malformed,
     /// There are no ranges or more than eight, or they are not ascending and non-adjacent.
-    #[error("a reservation must have 1 to 8 ranges, in ascending order and not adjacent")]
+    #[error("a velocity limit reservation must have 1 to 8 ranges of budget, in ascending order and not adjacent")]
     Ranges,
     /// A range extends beyond the bucket's budget.
     #[error("a reserved range extends beyond the limit bucket's budget")]
     Outside,
     /// The ranges do not add up to the charged amount.
-    #[error("the reserved ranges do not add up to the charged amount")]
+    #[error("the reserved ranges of budget do not add up to the amount charged to the velocity limit")]
     Amount,
     /// There are no buckets, too many, or two reservations in one bucket.
     #[error("a request must reserve budget in 1 to 32 limit buckets, once in each")]

@@ -16,22 +16,22 @@ pub enum Conflict {
     #[error("the request ID was never reserved")]
     NoRequest,
     /// Another vote was given for the attempt.
-    #[error("another vote was given for the attempt")]
+    #[error("this node has already cast a different vote for this signing attempt")]
     Voted,
     /// The presignature was already used for a vote.
     #[error("the presignature was already used for a vote")]
     Spent,
     /// No vote was given for the attempt.
-    #[error("no vote was given for the attempt")]
+    #[error("this node has not voted for this signing attempt")]
     NotVoted,
     /// A partial signature was released.
-    #[error("a partial signature was released for the attempt")]
+    #[error("a partial signature was released for this signing attempt")]
     Released,
     /// The attempt was abandoned.
-    #[error("the attempt was abandoned")]
+    #[error("the signing attempt was abandoned")]
     Abandoned,
     /// The request has another result.
-    #[error("the request has another result")]
+    #[error("a different result is already stored for the request")]
     Completed,
     /// The name is taken.
     #[error("the key name is taken")]
@@ -49,7 +49,7 @@ pub enum Conflict {
     #[error("the key is in another epoch than this write expects; check `tally key show`")]
     StaleEpoch,
     /// This node has voted for another record of that epoch or for a later one, or its new share is of another record.
-    #[error("the epoch belongs to another change of the shares")]
+    #[error("the key's epoch number is already used by another change of the shares")]
     EpochTaken,
     /// This version does not continue the KEK's sequence of versions.
     #[error("the KEK version is not the next in sequence, or reuses another version's key")]
@@ -61,7 +61,7 @@ pub enum Conflict {
     #[error("freeze {0} blocks {1}")]
     Frozen(FreezeName, Scope),
     /// An approver has rejected the request.
-    #[error("{0} has rejected the request")]
+    #[error("approver {0} has rejected the request")]
     Rejected(ApproverName),
     /// The client has cancelled the request.
     #[error("the client has cancelled the request")]

@@ -94,7 +94,7 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
         _ if ctx.config.recovery.is_none() => "the node has no [recovery] in its configuration",
         _ if inventory.fault.is_some() => "the backup directory is unusable",
         (_, _, Some(reason)) => reason,
-        (Some(_), None, None) => "the share is backed up, and its quorum certificate will follow within seconds",
+        (Some(_), None, None) => "the backup still lacks the key's quorum certificate, which is due in seconds",
         (None, _, None) => "the node is about to write it",
     };
     BackupItemState::Missing { reason: reason.into() }

@@ -71,7 +71,7 @@ pub enum BundleProblem {
     /// The log begins with another bundle than the one that is pinned.
     #[error(
         "the log begins with policy bundle {found}, not {pinned}, which was given as the cluster's first bundle; \
-         check that both belong to the same cluster"
+         pass the first bundle, not a later one, and check that both belong to the same cluster"
     )]
     NotPinned {
         /// The bundle that the auditor has pinned.

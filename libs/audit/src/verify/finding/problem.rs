@@ -120,7 +120,7 @@ pub enum Problem {
     #[error("the cancellation fails verification: {0}")]
     Cancellation(BadCancellation),
     /// The reported outcome fails verification.
-    #[error("the outcome is not signed by a client of the request's tenant")]
+    #[error("the reported outcome of a transaction is not signed by a client of the request's tenant")]
     Outcome,
     /// The node proceeded with a request that its client had cancelled.
     #[error("the node proceeded with request {request} after its client had cancelled it")]
@@ -208,7 +208,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// One request was certified for two different digests.
-    #[error("request {request} was certified for two different digests, also at {other}")]
+    #[error("request {request} was certified for two different digests; see also the log of {other}")]
     TwoDigests {
         /// The request.
         request: RequestId,
@@ -236,7 +236,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// The promise to abandon an attempt fails verification.
-    #[error("the promise to abandon an attempt fails verification: {0}")]
+    #[error("a node's promise to abandon a signing attempt fails verification: {0}")]
     Abandonment(BadSignedMessage),
     /// A node released a partial signature for an attempt that it had promised to abandon.
     #[error("{node} released a partial signature for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
@@ -255,7 +255,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// One request has two different signatures.
-    #[error("request {request} has two different signatures, also at {other}")]
+    #[error("request {request} has two different signatures; see also the log of {other}")]
     TwoSignatures {
         /// The request.
         request: RequestId,
@@ -327,7 +327,7 @@ pub enum Problem {
         key: KeyName,
     },
     /// Two different certified key records have the same name.
-    #[error("key {key} has two different certified records, also at {other}")]
+    #[error("key {key} has two different certified records; see also the log of {other}")]
     TwoKeys {
         /// The key.
         key: KeyName,

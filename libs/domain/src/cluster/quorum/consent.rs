@@ -29,11 +29,11 @@ pub enum BadNodeAssignment {
     )]
     Form,
     /// The node name is invalid.
-    #[error("the part before `=` is not a valid node name")]
+    #[error("the part before `=` is not a valid node name; write NODE=IDENTITY,TLS_SPKI_SHA256")]
     Name,
     /// The identity key is invalid.
     #[error(
-        "the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong; copy the \
+        "the identity is not `ed25519:` and 64 hex digits or `p256:` and 66 hex digits, or the digits are not a valid public key; copy the \
          identity key from the node's enrolment file"
     )]
     Identity,

@@ -47,7 +47,7 @@ impl VotedReservation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReservationConflict {
     /// Another request has reserved this range.
-    #[error("another request has reserved part of the range")]
+    #[error("another request has reserved part of the velocity limit's budget that this request tried to reserve")]
     Overlap(Interval),
     /// The limit was lowered. This reservation and those of other requests would exceed it, counting the ranges above
     /// the new maximum.
