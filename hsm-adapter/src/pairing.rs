@@ -31,7 +31,7 @@ pub const PAIRING: &str = "pairing two HSMs";
 
 /// The description of an HSM that is being paired.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartnerInfo {
+pub struct PairedHsmInfo {
     /// The PKCS#11 token label.
     pub label: String,
     /// The PKCS#11 token's serial number.
@@ -44,7 +44,7 @@ pub struct PartnerInfo {
     pub is_paired: bool,
 }
 
-impl PartnerInfo {
+impl PairedHsmInfo {
     fn names(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
     }
@@ -83,8 +83,8 @@ pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, 
 
 /// Pairs two HSMs unless they are already paired, and returns the primary's identity key.
 pub fn pair_up<P: Partner>(
-    primary: (&mut P, &PartnerInfo),
-    standby: (&mut P, &PartnerInfo),
+    primary: (&mut P, &PairedHsmInfo),
+    standby: (&mut P, &PairedHsmInfo),
 ) -> Result<VerifyingKey, HsmError> {
     let ((primary, primary_info), (standby, standby_info)) = (primary, standby);
     ensure_distinct(primary_info.names(), standby_info.names())?;
@@ -146,7 +146,7 @@ pub fn verify_same_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) ->
 
 /// The error when only one HSM has a transfer key. That key is not destroyed here, because KEKs wrapped under it may
 /// still await replication to their standby.
-fn half_paired_error(paired_hsm: &PartnerInfo) -> HsmError {
+fn half_paired_error(paired_hsm: &PairedHsmInfo) -> HsmError {
     let label = &paired_hsm.label;
     let what = format!(
         "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. \

@@ -308,7 +308,8 @@ fn domain_text(d: &DomainInfo) -> String {
         lines.push(field("brands", d.brands.join(", ")));
     }
     for key in &d.keys {
-        let unit = if key.key == "data" { "card token(s)" } else { "data key(s)" }; let count = if key.key == "index" { String::new() } else { format!(", protects {} {unit}", key.dependents) };
+        let unit = if key.key == "data" { "card token(s)" } else { "data key(s)" };
+        let count = if key.key == "index" { String::new() } else { format!(", protects {} {unit}", key.dependents) };
         let name = format!("{} key {}", key.key, key.version);
         lines.push(field(&name, format!("{}{count}, created {}", key.state, utc(key.made_at))));
     }

@@ -157,7 +157,10 @@ impl Policy {
             Self::Check { dir, prove: true, against } => prove::run(&dir, against.as_deref()).await,
             Self::Show { active: true, .. } => live::active(profile).await,
             Self::Show { bundle: Some(bundle), previous, .. } => show::run(&bundle, previous.as_deref()),
-            Self::Show { .. } => Err(UsageError("name a bundle, or give --active to use the cluster's active policy bundle".into()).into()),
+            Self::Show { .. } => {
+                Err(UsageError("name a bundle, or give --active to use the cluster's active policy bundle".into())
+                    .into())
+            }
             Self::Diff { old, new } if old == Path::new(diff::ACTIVE) => diff::with_active(profile, &new).await,
             Self::Diff { old, new } => diff::run(&old, &new),
             Self::Propose { file } => live::propose(profile, &file).await,

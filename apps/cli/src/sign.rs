@@ -163,7 +163,9 @@ impl Content {
             (_, _, _, Some(RawDigest { digest, merkle_root: Some(root), .. })) => {
                 RequestParams::sign_raw_for_scripts(key, digest.0, root.0)
             }
-            (None, None, None, None) => return Err(UsageError("give one thing to sign, for example with --evm-tx or --psbt".into()).into()),
+            (None, None, None, None) => {
+                return Err(UsageError("give one thing to sign, for example with --evm-tx or --psbt".into()).into());
+            }
         })
     }
 }

@@ -4,7 +4,7 @@
 //! HSMs share. Other keys are wrapped under it to be copied from the primary to the standby. A transport key is the
 //! temporary RSA key under which one HSM receives the transfer key.
 
-use super::{Partner, PartnerInfo};
+use super::{PairedHsmInfo, Partner};
 use crate::config::Config;
 use crate::deadline::OpDeadline;
 use crate::fault::Fault;
@@ -35,7 +35,7 @@ impl LocalPartner {
     }
 
     /// Logs in, and makes the identity key if there is none.
-    pub fn open(config: Config, op_deadline: OpDeadline) -> Result<(Self, PartnerInfo), Fault> {
+    pub fn open(config: Config, op_deadline: OpDeadline) -> Result<(Self, PairedHsmInfo), Fault> {
         let (shared, login) = log_in(config, &op_deadline)?;
         let mut partner = Self { _login: Some(login), ..Self::from_shared(Arc::clone(&shared), op_deadline) };
         let (probed, identity, is_paired) = partner.worker.run(&op_deadline, |worker, _| {
@@ -43,7 +43,7 @@ impl LocalPartner {
             Ok((capabilities(worker)?, worker.identity()?, worker.is_paired()?))
         })?;
         shared.capabilities.get_or_init(|| probed);
-        let info = PartnerInfo {
+        let info = PairedHsmInfo {
             label: shared.token.label.clone(),
             serial: shared.token.serial.clone(),
             manufacturer: shared.token.manufacturer.clone(),

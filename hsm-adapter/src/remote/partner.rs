@@ -9,7 +9,7 @@ use super::link::Link;
 use super::supervisor::{await_response, stop_and_explain};
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;
-use crate::pairing::{PAIRING, PAIRING_TIMEOUT, Partner, PartnerInfo, pair_up, verify_same_transfer_key};
+use crate::pairing::{PAIRING, PAIRING_TIMEOUT, PairedHsmInfo, Partner, pair_up, verify_same_transfer_key};
 use crate::wire::{Bytes, ProcessTask, Request, WireResult};
 use crate::worker_session::Proof;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub fn compare_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Re
 }
 
 impl RemotePartner {
-    fn open(config: &RemoteConfig, role: Role) -> Result<(Self, PartnerInfo), HsmError> {
+    fn open(config: &RemoteConfig, role: Role) -> Result<(Self, PairedHsmInfo), HsmError> {
         let (process, socket) = Process::start(config)?;
         let link = Link::new(socket)?;
         let response =

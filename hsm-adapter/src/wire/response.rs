@@ -9,7 +9,7 @@ use super::error::WireError;
 use super::status::WireStatus;
 use super::values::{WireInstalledKey, WireRowCiphertext};
 use super::{Bytes, Malformed};
-use crate::pairing::PartnerInfo;
+use crate::pairing::PairedHsmInfo;
 use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
@@ -34,7 +34,7 @@ pub enum Response<'a> {
     DataKey { plaintext: Bytes<'a>, sealed: Bytes<'a> },
     Status(Box<WireStatus>),
     Liveness(Liveness),
-    PartnerInfo { label: String, serial: String, manufacturer: String, identity: String, is_paired: bool },
+    PairedHsmInfo { label: String, serial: String, manufacturer: String, identity: String, is_paired: bool },
     WrappedTransferKeys([Vec<u8>; 2]),
     Proof(Proof),
     Fingerprints(Vec<[u8; 32]>),
@@ -108,15 +108,15 @@ wire_results! {
         Response::Status(status) => (*status).into();
     Liveness: |liveness| Response::Liveness(*liveness),
         Response::Liveness(liveness) => liveness;
-    PartnerInfo:
-        |info| Response::PartnerInfo {
+    PairedHsmInfo:
+        |info| Response::PairedHsmInfo {
             label: info.label.clone(),
             serial: info.serial.clone(),
             manufacturer: info.manufacturer.clone(),
             identity: info.identity.to_string(),
             is_paired: info.is_paired,
         },
-        Response::PartnerInfo { label, serial, manufacturer, identity, is_paired } =>
+        Response::PairedHsmInfo { label, serial, manufacturer, identity, is_paired } =>
             Self { label, serial, manufacturer, identity: VerifyingKey::parse(&identity).ok()?, is_paired };
     [Vec<u8>; 2]: |wrapped| Response::WrappedTransferKeys(wrapped.clone()),
         Response::WrappedTransferKeys(wrapped) => wrapped;

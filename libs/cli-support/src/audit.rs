@@ -153,7 +153,11 @@ pub fn verify(
         }
     }
     if logs.is_empty() && damaged.is_empty() {
-        return Err(UsageError(format!("{} holds no exported log; pass the parent directory, which has one subdirectory for each node", dir.display())).into());
+        return Err(UsageError(format!(
+            "{} holds no exported log; pass the parent directory, which has one subdirectory for each node",
+            dir.display()
+        ))
+        .into());
     }
     let (bundles, later_bundles) = chain::verify_chain(first, &logs);
     let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&later_bundles).map(BundleApprovers).collect();

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tally_domain::dsse::VerifyingKey;
 
-/// Locates a program: at the path given with `option`, next to this program, or on the PATH. `option` is empty if the command has no such option.
+/// Locates a program: at the path given with `option`, next to this program, or on the PATH. `option` is empty if the
+/// command has no such option.
 pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(path) = given {
         let found = path.is_file().then(|| std::path::absolute(path));
@@ -17,7 +18,8 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
     let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
-    let advice = if option.is_empty() { String::new() } else { format!("pass {option} PATH, or ") }; let missing = format!(
+    let advice = if option.is_empty() { String::new() } else { format!("pass {option} PATH, or ") };
+    let missing = format!(
         "the program `{name}` was not found next to `tally` or on the PATH; {advice}install the Cargo \
          package {name}"
     );

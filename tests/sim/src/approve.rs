@@ -93,8 +93,8 @@ impl Cluster {
         if stored.iter().filter_map(envelope_of).any(|e| e == *verdict) {
             return Ok(false);
         }
-        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
-        let approval = approval_query(&subject).check(&self.world.bundle, verdict, &stored, now)?;
+        let (sign_request, now) = (self.sign_request(at, verified)?, self.clock(at));
+        let approval = approval_query(&sign_request).check(&self.world.bundle, verdict, &stored, now)?;
         let now = self.now;
         let batch = verdict_batch(&approval, verdict, &self.live(at).boot, now);
         self.commit(at, batch)?;
@@ -109,8 +109,8 @@ impl Cluster {
             return;
         }
         let (verdicts, now) = (journal.verdicts(&key), self.clock(at));
-        let Ok(subject) = self.subject(at, verified) else { return };
-        if approval_query(&subject).approval_state(&self.world.bundle, &verdicts, now) == ApprovalState::Approved {
+        let Ok(sign_request) = self.sign_request(at, verified) else { return };
+        if approval_query(&sign_request).approval_state(&self.world.bundle, &verdicts, now) == ApprovalState::Approved {
             self.call(at, verified.envelope());
         }
     }
@@ -119,10 +119,13 @@ impl Cluster {
     pub(crate) fn gossip_verdicts(&mut self, at: &NodeName, verified: &VerifiedIntent) {
         let key = request_key(verified);
         let Some(row) = self.nodes[at].journal.pending(&key) else { return };
-        let owner = row.owner.clone();
+        let origin_node = row.owner.clone();
         let verdicts = self.nodes[at].journal.verdicts(&key).iter().filter_map(envelope_of).collect();
-        let body =
-            Body::Verdicts { envelope: Arc::new(verified.envelope().clone()), owner, verdicts: Arc::new(verdicts) };
+        let body = Body::Verdicts {
+            envelope: Arc::new(verified.envelope().clone()),
+            owner: origin_node,
+            verdicts: Arc::new(verdicts),
+        };
         self.gossip(at, &body);
     }
 
@@ -132,7 +135,7 @@ impl Cluster {
         at: &NodeName,
         from: &NodeName,
         envelope: Arc<Envelope>,
-        owner: &NodeName,
+        origin_node: &NodeName,
         verdicts: &[Envelope],
     ) {
         if self.is_attacking(at) {
@@ -142,7 +145,7 @@ impl Cluster {
         if let Ok(Some(result)) = self.completed(at, &verified) {
             return self.send(at, from, Body::Complete { envelope, result });
         }
-        let Ok(mut changed) = self.accept_pending(at, from, &verified, owner) else { return };
+        let Ok(mut changed) = self.accept_pending(at, from, &verified, origin_node) else { return };
         for verdict in verdicts {
             // A verdict that is invalid here may be valid elsewhere, so continue with the others.
             match self.store_verdict(at, &verified, verdict) {
@@ -163,7 +166,7 @@ impl Cluster {
         at: &NodeName,
         from: &NodeName,
         verified: &VerifiedIntent,
-        owner: &NodeName,
+        origin_node: &NodeName,
     ) -> Result<bool, Interruption> {
         let key = request_key(verified);
         if self.nodes[at].journal.pending(&key).is_some() {
@@ -172,11 +175,11 @@ impl Cluster {
         if self.nodes[at].journal.rejected_by(&key).is_some() {
             return Err(Reason::NotWaiting.into());
         }
-        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
-        match approval_query(&subject).decide(&self.world.bundle, now) {
+        let (sign_request, now) = (self.sign_request(at, verified)?, self.clock(at));
+        match approval_query(&sign_request).decide(&self.world.bundle, now) {
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
                 let mut batch = self.decision_batch(at, verified, &Origin::Peer(from.clone()), Err(&missing));
-                self.add_pending_writes(&mut batch, at, &subject, owner);
+                self.add_pending_writes(&mut batch, at, &sign_request, origin_node);
                 self.commit(at, batch).map(|()| true)
             }
             Err(refusal) => Err(refusal.into()),
@@ -184,10 +187,16 @@ impl Cluster {
         }
     }
 
-    fn add_pending_writes(&mut self, batch: &mut WriteBatch, at: &NodeName, subject: &SignRequest, owner: &NodeName) {
+    fn add_pending_writes(
+        &mut self,
+        batch: &mut WriteBatch,
+        at: &NodeName,
+        sign_request: &SignRequest,
+        origin_node: &NodeName,
+    ) {
         let (bundle, now) = (self.world.bundle.clone(), self.now);
         let WriteBatch { writes, log_entries: entries } =
-            approval_query(subject).pending_batch(&bundle, owner, &self.live(at).boot, now);
+            approval_query(sign_request).pending_batch(&bundle, origin_node, &self.live(at).boot, now);
         batch.writes.extend(writes);
         batch.log_entries.extend(entries);
     }
@@ -202,8 +211,8 @@ impl Cluster {
     ) -> Result<(), Interruption> {
         let mut batch = self.decision_batch(at, verified, from, Err(missing));
         if self.nodes[at].journal.pending(&request_key(verified)).is_none() {
-            let subject = self.subject(at, verified)?;
-            self.add_pending_writes(&mut batch, at, &subject, at);
+            let sign_request = self.sign_request(at, verified)?;
+            self.add_pending_writes(&mut batch, at, &sign_request, at);
         }
         self.commit_decision(at, verified, from, batch)?;
         self.gossip_verdicts(at, verified);
@@ -225,8 +234,8 @@ impl Cluster {
             return Ok(verified.clone());
         }
         check_not_rejected(&verdicts)?;
-        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
-        Ok(verified.clone().with_approvals(approval_query(&subject).valid_approvals(
+        let (sign_request, now) = (self.sign_request(at, verified)?, self.clock(at));
+        Ok(verified.clone().with_approvals(approval_query(&sign_request).valid_approvals(
             &self.world.bundle,
             &verdicts,
             now,
@@ -263,12 +272,12 @@ impl Cluster {
         self.run();
     }
 
-    fn subject(&mut self, at: &NodeName, verified: &VerifiedIntent) -> Result<SignRequest, Refusal> {
+    fn sign_request(&mut self, at: &NodeName, verified: &VerifiedIntent) -> Result<SignRequest, Refusal> {
         let held = self.live(at).key(&verified.intent().key);
         admit::subject(verified.clone(), held.as_ref().map(|h| (&*h.record, h.state)))
     }
 }
 
-fn approval_query(subject: &SignRequest) -> ApprovalQuery<'_> {
-    ApprovalQuery::new(subject.verified(), subject.facts())
+fn approval_query(sign_request: &SignRequest) -> ApprovalQuery<'_> {
+    ApprovalQuery::new(sign_request.verified(), sign_request.facts())
 }

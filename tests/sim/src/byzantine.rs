@@ -66,7 +66,7 @@ pub enum Behaviour {
     /// Proposes the first presignature that it has proposed, every time.
     SamePresignature,
     /// Sends a handshake with a different digest of the session's parameters.
-    WrongSubject,
+    WrongSessionParams,
     /// Claims to have seen different handshakes.
     FlipEcho,
     /// Sends bytes that are not a valid message.
@@ -96,7 +96,7 @@ pub enum Behaviour {
     /// A vote for a different nonce.
     VoteNonce,
     /// Another member's vote.
-    VoteOfAnother,
+    VoteOfOtherMember,
     /// A vote whose boot certificate the identity has not signed.
     VoteForgedBoot,
     /// A signed message that is not a vote.
@@ -104,7 +104,7 @@ pub enum Behaviour {
     /// Flips a bit of the partial signature.
     FlipPartial,
     /// The partial signature of an earlier session.
-    PartialOfAnother,
+    ReplayedPartial,
     /// Leads a new attempt without an abandonment, although all signers of an earlier one have released their partial
     /// signatures.
     RestartWithoutAbandoning,
@@ -243,7 +243,7 @@ impl MaliciousMember {
                 nonce[0] ^= to.as_str().bytes().last().unwrap_or(1);
                 Message::Hello { nonce, about }
             }
-            (B::WrongSubject, Message::Hello { nonce, mut about }) => {
+            (B::WrongSessionParams, Message::Hello { nonce, mut about }) => {
                 about[0] ^= 1;
                 Message::Hello { nonce, about }
             }
@@ -281,7 +281,7 @@ impl MaliciousMember {
                 bytes[at] ^= 1;
                 Message::Partial(bytes)
             }
-            (B::PartialOfAnother, Message::Partial(_)) => {
+            (B::ReplayedPartial, Message::Partial(_)) => {
                 Message::Partial(self.partial.clone().expect("an earlier session"))
             }
             (_, Message::Statement(vote)) => Message::Statement(self.vote(cluster, vote)),
@@ -309,7 +309,7 @@ impl MaliciousMember {
             }
             B::VoteBundle => VoteBody { bundle: elsewhere, ..vote },
             B::VoteNonce => VoteBody { nonce_binding: elsewhere, ..vote },
-            B::VoteOfAnother => return self.vote_of_another.clone().expect("an earlier session"),
+            B::VoteOfOtherMember => return self.vote_of_another.clone().expect("an earlier session"),
             B::VoteForgedBoot => {
                 let cluster = live.boot.cluster.clone();
                 let forged = UncertifiedBootKey::new(cluster, self.node.clone(), Incarnation(99), &[66; 32]);

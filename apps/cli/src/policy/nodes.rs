@@ -108,8 +108,9 @@ impl Nodes {
         for name in &self.drop_old_tls_key {
             let mut node = find_node(name)?.clone();
             let next = node.next_tls_spki_sha256.take();
-            node.tls_spki_sha256 =
-                next.ok_or_else(|| UsageError(format!("{name} has one TLS key; add the new one first, then drop the old one")))?;
+            node.tls_spki_sha256 = next.ok_or_else(|| {
+                UsageError(format!("{name} has one TLS key; add the new one first, then drop the old one"))
+            })?;
             changed.push(node);
         }
         self.remove.iter().try_for_each(|name| find_node(name).map(drop))?;

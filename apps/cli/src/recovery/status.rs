@@ -43,8 +43,8 @@ pub async fn run(client: &Client) -> CommandOutput {
     );
     if reports().any(|backups| backups.old_count > 0) {
         text.push(
-            "Old backups of one epoch from a threshold of nodes can still reconstruct the key. At each node: tally recovery prune \
-             BACKUP_DIR --node NODE"
+            "Old backups of one epoch from a threshold of nodes can still reconstruct the key. At each node: tally \
+             recovery prune BACKUP_DIR --node NODE"
                 .into(),
         );
     }

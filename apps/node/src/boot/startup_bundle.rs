@@ -121,7 +121,10 @@ fn check_development_settings(config: &Config) -> anyhow::Result<()> {
         return Ok(());
     }
     if config.policy.as_ref().is_some_and(|policy| policy.delay_max.is_some()) {
-        bail!("`delay_max` under [policy] is for `mode = \"development\"` only: remove it (it caps the time lock on policy changes)");
+        bail!(
+            "`delay_max` under [policy] is for `mode = \"development\"` only: remove it (it caps the time lock on \
+             policy changes)"
+        );
     }
     if config.policy.is_none() && config.bundle_dir.is_some() {
         bail!(

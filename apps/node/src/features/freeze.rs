@@ -59,7 +59,7 @@ impl FreezeContext {
 pub async fn freeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::FreezeResponse, Refusal> {
     let (frozen, rule) = pipeline::run(&ctx, call.verify(Action::Freeze).await?, admit).await?;
     let acks = announce_to_all(&ctx, &FreezeItem::Freeze(frozen.name())).await;
-    Ok(v1::FreezeResponse { freeze: Some(wire::freeze_out(&frozen)), rule, told: Some(acks) })
+    Ok(v1::FreezeResponse { freeze: Some(wire::freeze_to_proto(&frozen)), rule, told: Some(acks) })
 }
 
 fn check_not_lifted(ctx: &FreezeContext, frozen: &SignedFreeze) -> Result<(), Refusal> {
@@ -137,8 +137,8 @@ pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::Unfreez
     let (certificate, rule) = pipeline::run(&ctx, request, admit_lift).await?;
     let acks = announce_to_all(&ctx, &FreezeItem::Unfreeze(verified.digest())).await;
     let lifts = UnfreezeSpec::from_bytes(&verified.intent().content)?.lifts;
-    let lifted = lifts.iter().map(wire::freeze_name_out).collect();
-    Ok(v1::UnfreezeResponse { lifted, rule, certificate: wire::unfreeze_out(&certificate), told: Some(acks) })
+    let lifted = lifts.iter().map(wire::freeze_name_to_proto).collect();
+    Ok(v1::UnfreezeResponse { lifted, rule, certificate: wire::unfreeze_to_proto(&certificate), told: Some(acks) })
 }
 
 fn admit_lift(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
@@ -174,7 +174,8 @@ impl Work for UnfreezeWork {
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
         let own_vote = sign_unfreeze(ctx, &cleared).await?;
-        let proposal = &v1::ProposeUnfreezeRequest { intent: Some(wire::envelope_out(cleared.verified().envelope())) };
+        let proposal =
+            &v1::ProposeUnfreezeRequest { intent: Some(wire::envelope_to_proto(cleared.verified().envelope())) };
         let request_vote = |peer| async move {
             // A peer signs only for freezes that it knows.
             announce_to(ctx, &peer).await;
@@ -211,7 +212,7 @@ pub async fn propose_unfreeze(
     let (request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     let _action_lock = UnfreezeWork::prepare(ctx, request.verified.intent()).await;
     let statement = sign_unfreeze(ctx, &pipeline::join(ctx, &request, admit_lift).await?).await?;
-    Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_out(&statement)) })
+    Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_to_proto(&statement)) })
 }
 
 /// Signs this node's unfreeze vote. The vote is durable before it is returned.

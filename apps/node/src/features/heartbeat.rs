@@ -89,7 +89,7 @@ async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen: u64) -> Result<v1::G
     // like clock skew.
     let proof = log::proof::proof(&ctx.log, seen, size).await?;
     Ok(v1::Greeting {
-        boot_cert: Some(wire::envelope_out(ctx.boot.cert())),
+        boot_cert: Some(wire::envelope_to_proto(ctx.boot.cert())),
         bundle_digest: ctx.bundle().digest().0.to_vec(),
         time_ms: now().0,
         checkpoint,
@@ -98,7 +98,7 @@ async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen: u64) -> Result<v1::G
         edition: announced_edition().number(),
         proof,
         learning: ctx.state_sync.in_progress(),
-        earlier: wire::starts_out(&ctx.earlier_starts),
+        earlier: wire::starts_to_proto(&ctx.earlier_starts),
         bans: bans::for_heartbeat(&ctx.bans),
     })
 }
@@ -248,7 +248,7 @@ async fn check_heartbeat(
     let clock_offset_ms = clock_offset(UnixMillis(heartbeat.time_ms), now());
     let bundle = ctx.bundle();
     let roster = bundle.roster();
-    let envelope = wire::envelope_in(heartbeat.boot_cert.clone())?;
+    let envelope = wire::envelope_from_proto(heartbeat.boot_cert.clone())?;
     let cert = BootCert::verify(&envelope, roster).map_err(|_| Reason::UnknownNode)?;
     let identity = &roster.node(peer).ok_or(Reason::UnknownNode)?.identity;
     let origin = origin(&roster.cluster, peer);
@@ -312,7 +312,8 @@ async fn store_heartbeat(
     if peer_head.is_some_and(|h| h.fenced) {
         return Err(fenced_error(ctx, peer));
     }
-    let (earlier, proof) = (wire::starts_in(&heartbeat.earlier), heartbeat.proof.as_ref().map(wire::proof_in));
+    let (earlier, proof) =
+        (wire::starts_from_proto(&heartbeat.earlier), heartbeat.proof.as_ref().map(wire::proof_from_proto));
     let content = HeartbeatContent { cert, earlier: &earlier, log, proof: proof.as_ref() };
     let bundle = ctx.bundle();
     let verdict = ctx

@@ -87,10 +87,10 @@ impl KeyContext {
 pub async fn create(ctx: Arc<KeyContext>, call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
     let request = call.verify_any().await?;
     let (mut key, rule) = if request.verified.intent().action == Action::CreateHsmKey {
-        hsm::create(ctx.clone(), request).await.map(|(entry, rule)| (encode::hsm_key_out(&entry), rule))?
+        hsm::create(ctx.clone(), request).await.map(|(entry, rule)| (encode::hsm_key_to_proto(&entry), rule))?
     } else {
         ctx.check_signer()?;
-        pipeline::run(&ctx, request, admit).await.map(|(entry, rule)| (encode::key_out(&entry, None), rule))?
+        pipeline::run(&ctx, request, admit).await.map(|(entry, rule)| (encode::key_to_proto(&entry, None), rule))?
     };
     backup::status::set_backup_status(&ctx.backup, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })
@@ -140,7 +140,7 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
     let slot = ctx.sign.sessions().open(key, &members)?;
     let request = v1::ProposeKeyRequest {
         session: key.to_vec(),
-        intent: Some(wire::envelope_out(permit.verified().envelope())),
+        intent: Some(wire::envelope_to_proto(permit.verified().envelope())),
         participants: members.names().iter().map(ToString::to_string).collect(),
         bundle_digest: ctx.bundle().digest().0.to_vec(),
     };
@@ -165,7 +165,7 @@ async fn lead(ctx: &Arc<KeyContext>, permit: ClearedPermit<KeySpec>) -> Result<K
         })?;
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.
-            let certificate = wire::key_certificate_in(response.certificate);
+            let certificate = wire::key_certificate_from_proto(response.certificate);
             return activate_from_certificate(ctx, &name, certificate).await;
         }
     }
@@ -255,7 +255,7 @@ pub fn certificate_for(
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(v1::ProposeKeyResponse {
-        certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
+        certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
     })
 }
 
@@ -291,7 +291,7 @@ pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
         let Ok(reply) = ctx.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
             continue;
         };
-        let certificate = wire::key_certificate_in(reply.certificate);
+        let certificate = wire::key_certificate_from_proto(reply.certificate);
         match activate_from_certificate(ctx, name, certificate).await {
             Ok(_) => return,
             Err(refusal) => {

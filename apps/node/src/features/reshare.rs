@@ -268,8 +268,10 @@ async fn certify(
         let Some((peer, response)) = calls.next().await else { return Err(refused.unwrap_or(too_few)) };
         match response {
             Ok(v1::ProposeEpochResponse { vote, holder }) => {
-                let (vote, holder) =
-                    (wire::signed_message_in(vote.unwrap_or_default()), holder.map(wire::signed_message_in));
+                let (vote, holder) = (
+                    wire::signed_message_from_proto(vote.unwrap_or_default()),
+                    holder.map(wire::signed_message_from_proto),
+                );
                 responses.insert(peer, SignedEpochVote { vote, holder });
             }
             Err(refusal) if refusal.reason == Reason::Signers => {}
@@ -294,8 +296,8 @@ async fn announce(ctx: &Arc<ReshareContext>, certificate: &EpochCertificate) -> 
 
 fn forwarded_request(permit: &Permit) -> v1::PassedOrder {
     v1::PassedOrder {
-        intent: Some(wire::envelope_out(permit.verified().envelope())),
+        intent: Some(wire::envelope_to_proto(permit.verified().envelope())),
         bundle_digest: permit.bundle().0.to_vec(),
-        approvals: permit.approvals().iter().map(wire::envelope_out).collect(),
+        approvals: permit.approvals().iter().map(wire::envelope_to_proto).collect(),
     }
 }

@@ -16,7 +16,7 @@ use crate::state::disk::commit;
 use crate::state::extends;
 use erase::erase;
 use futures_util::future::join_all;
-use gossip::{certificate_in, certificate_out, own_record, receive};
+use gossip::{certificate_from_proto, certificate_to_proto, own_record, receive};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,7 +101,7 @@ pub async fn retire_or_destroy(
     };
     let retired = ctx.retirements.get(key).ok_or(Reason::Tampered)?;
     own_record(ctx, &retired.vote)?;
-    let (bundle, certificate) = (ctx.bundle(), certificate_out(&retired.certificate));
+    let (bundle, certificate) = (ctx.bundle(), certificate_to_proto(&retired.certificate));
     let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(ctx, &at.name, key, &certificate))).await;
     Ok(v1::KeyEnd { rule, request_id: retired.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
 }
@@ -172,10 +172,10 @@ impl Work for Certify {
     ) -> Result<String, Refusal> {
         let (own_vote, vote) = (cast_vote(ctx, &cleared).await?, cleared.vote());
         let proposal = &v1::ProposeKeyEndRequest {
-            intent: Some(wire::envelope_out(cleared.verified().envelope())),
+            intent: Some(wire::envelope_to_proto(cleared.verified().envelope())),
             bundle_digest: cleared.bundle().0.to_vec(),
-            approvals: cleared.approvals().iter().map(wire::envelope_out).collect(),
-            retirement: ctx.retirements.get(&vote.key).map(|retired| certificate_out(&retired.certificate)),
+            approvals: cleared.approvals().iter().map(wire::envelope_to_proto).collect(),
+            retirement: ctx.retirements.get(&vote.key).map(|retired| certificate_to_proto(&retired.certificate)),
         };
         let request_vote = |peer| async move {
             check_peer_version(ctx, &peer)?;
@@ -210,14 +210,14 @@ pub async fn on_proposal(
 ) -> Result<v1::ProposeKeyEndResponse, Refusal> {
     bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
     if let Some(retirement) = proposal.retirement {
-        receive(ctx, certificate_in(retirement)).await?;
+        receive(ctx, certificate_from_proto(retirement)).await?;
     }
     let (mut request, _guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
-    let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_in(Some(approval)));
+    let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_from_proto(Some(approval)));
     request.verified = request.verified.with_approvals(approvals.collect::<Result<_, _>>()?);
     let _action_lock = Certify::prepare(ctx, request.verified.intent()).await;
     let vote = cast_vote(ctx, &pipeline::join(ctx, &request, admit).await?).await?;
-    Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_out(&vote)) })
+    Ok(v1::ProposeKeyEndResponse { vote: Some(wire::signed_message_to_proto(&vote)) })
 }
 
 /// Signs this node's vote. It is on the disk before it is returned.
@@ -265,7 +265,7 @@ pub async fn on_announcement(
     ctx: &Arc<RetirementContext>,
     request: v1::AnnounceKeyEndRequest,
 ) -> Result<v1::AnnounceKeyEndResponse, Refusal> {
-    let key = receive(ctx, certificate_in(request.certificate.unwrap_or_default())).await?;
+    let key = receive(ctx, certificate_from_proto(request.certificate.unwrap_or_default())).await?;
     Ok(finish(ctx, &key).await)
 }
 

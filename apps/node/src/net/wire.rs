@@ -25,14 +25,14 @@ pub use tally_signer::host::SessionKey;
 ///
 /// # Errors
 /// `MALFORMED` when there is none.
-pub fn envelope_in(envelope: Option<v1::Envelope>) -> Result<Envelope, Refusal> {
+pub fn envelope_from_proto(envelope: Option<v1::Envelope>) -> Result<Envelope, Refusal> {
     let e = envelope.ok_or_else(|| Refusal::new(Reason::Malformed).with("field", "intent"))?;
     let signatures = e.signatures.into_iter().map(|s| Signature { key_id: s.key_id, signature: s.signature }).collect();
     Ok(Envelope { payload: e.payload, payload_type: e.payload_type, signatures })
 }
 
 /// An envelope on the wire.
-pub fn envelope_out(e: &Envelope) -> v1::Envelope {
+pub fn envelope_to_proto(e: &Envelope) -> v1::Envelope {
     let signatures = e
         .signatures
         .iter()
@@ -42,34 +42,37 @@ pub fn envelope_out(e: &Envelope) -> v1::Envelope {
 }
 
 /// Envelopes from the wire; the caller checks their signatures.
-pub fn envelopes_in(envelopes: Vec<v1::Envelope>) -> Vec<Envelope> {
-    envelopes.into_iter().filter_map(|e| envelope_in(Some(e)).ok()).collect()
+pub fn envelopes_from_proto(envelopes: Vec<v1::Envelope>) -> Vec<Envelope> {
+    envelopes.into_iter().filter_map(|e| envelope_from_proto(Some(e)).ok()).collect()
 }
 
 /// Converts a node's signed message from the wire. The caller verifies its signatures.
-pub fn signed_message_in(s: v1::Statement) -> SignedMessage {
-    let part = |e| envelope_in(e).ok();
+pub fn signed_message_from_proto(s: v1::Statement) -> SignedMessage {
+    let part = |e| envelope_from_proto(e).ok();
     SignedMessage { signed: part(s.signed), boot_cert: part(s.boot_cert) }
 }
 
 /// Converts a node's signed message to its wire form.
-pub fn signed_message_out(s: &SignedMessage) -> v1::Statement {
-    v1::Statement { signed: s.signed.as_ref().map(envelope_out), boot_cert: s.boot_cert.as_ref().map(envelope_out) }
+pub fn signed_message_to_proto(s: &SignedMessage) -> v1::Statement {
+    v1::Statement {
+        signed: s.signed.as_ref().map(envelope_to_proto),
+        boot_cert: s.boot_cert.as_ref().map(envelope_to_proto),
+    }
 }
 
 /// Converts a quorum certificate from the wire. The caller verifies it.
-pub fn certificate_in(c: v1::Certificate) -> QuorumCertificate {
-    QuorumCertificate { votes: c.votes.into_iter().map(signed_message_in).collect() }
+pub fn certificate_from_proto(c: v1::Certificate) -> QuorumCertificate {
+    QuorumCertificate { votes: c.votes.into_iter().map(signed_message_from_proto).collect() }
 }
 
 /// Converts a quorum certificate to its wire form.
-pub fn certificate_out(c: &QuorumCertificate) -> v1::Certificate {
-    v1::Certificate { votes: c.votes.iter().map(signed_message_out).collect() }
+pub fn certificate_to_proto(c: &QuorumCertificate) -> v1::Certificate {
+    v1::Certificate { votes: c.votes.iter().map(signed_message_to_proto).collect() }
 }
 
 /// A key certificate from the wire; the caller checks it.
-pub fn key_certificate_in(statements: Vec<v1::Statement>) -> KeyCertificate {
-    KeyCertificate { signed_records: statements.into_iter().map(signed_message_in).collect() }
+pub fn key_certificate_from_proto(statements: Vec<v1::Statement>) -> KeyCertificate {
+    KeyCertificate { signed_records: statements.into_iter().map(signed_message_from_proto).collect() }
 }
 
 /// Reads a session's id.
@@ -92,7 +95,7 @@ pub fn request_name(tenant: &str, request: &[u8]) -> Result<(Tenant, RequestId),
 }
 
 /// The HSM's status as clients see it.
-pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
+pub fn hsm_to_proto(s: HsmStatus) -> v1::HsmStatus {
     let latency = |l: Latency| v1::HsmLatency {
         operation: l.operation.into(),
         count: l.count,
@@ -120,7 +123,7 @@ pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
         isolation: s.isolation.to_string(),
         process: s.process,
         restarts: s.restarts,
-        standby: s.standby.map(|other| Box::new(hsm_out(*other))),
+        standby: s.standby.map(|other| Box::new(hsm_to_proto(*other))),
     }
 }
 
@@ -128,7 +131,7 @@ pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
 ///
 /// # Errors
 /// [`prost::DecodeError`] when the bytes are not a valid result.
-pub fn result_out(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError> {
+pub fn result_to_proto(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError> {
     let mut signed: v1::SignResponse = prost::Message::decode(result)?;
     if let Some(signature) =
         signed.signature.as_ref().filter(|_| signed.signed_payload.is_empty() && signed.format.is_empty())
@@ -140,13 +143,13 @@ pub fn result_out(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError>
 }
 
 /// A request as clients see it.
-pub fn request_out(row: RequestRow) -> v1::Request {
+pub fn request_to_proto(row: RequestRow) -> v1::Request {
     let (state, reason, result) = match row.state {
         RequestState::Received => (v1::RequestState::Received, String::new(), None),
         RequestState::Refused(reason) => (v1::RequestState::Refused, reason, None),
         RequestState::Completed(bytes) => {
             let signed = row.reserved_id.action == Action::Sign;
-            let result = signed.then(|| result_out(&bytes).ok()).flatten();
+            let result = signed.then(|| result_to_proto(&bytes).ok()).flatten();
             (v1::RequestState::Completed, String::new(), result)
         }
     };
@@ -168,6 +171,6 @@ pub fn request_out(row: RequestRow) -> v1::Request {
 }
 
 /// The votes that activate a bundle, from the wire; the caller checks them.
-pub fn bundle_certificate_in(votes: Vec<v1::Statement>) -> BundleCertificate {
-    BundleCertificate { votes: votes.into_iter().map(signed_message_in).collect() }
+pub fn bundle_certificate_from_proto(votes: Vec<v1::Statement>) -> BundleCertificate {
+    BundleCertificate { votes: votes.into_iter().map(signed_message_from_proto).collect() }
 }

@@ -99,10 +99,10 @@ pub fn conflicts_of(
 /// Builds the vote request for a node outside the signer set S.
 pub fn vote_request(ctx: &Pipeline, envelope: &Envelope, approvals: &[Envelope], vote: Vec<u8>) -> v1::VoteRequest {
     v1::VoteRequest {
-        intent: Some(wire::envelope_out(envelope)),
+        intent: Some(wire::envelope_to_proto(envelope)),
         vote,
         bundle_digest: ctx.bundle().digest().0.to_vec(),
-        approvals: approvals.iter().map(wire::envelope_out).collect(),
+        approvals: approvals.iter().map(wire::envelope_to_proto).collect(),
         told: None,
     }
 }
@@ -119,7 +119,7 @@ pub fn request_votes(
         tokio::spawn(async move {
             let mut response = ctx.peers.call(&voter, |mut p| async move { p.vote(request).await }).await;
             if let Ok(response) = &mut response {
-                ctx.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_in));
+                ctx.fences.record_last_entry(&voter, response.leaf.take().map(wire::signed_message_from_proto));
             }
             // The session may have ended meanwhile, and then needs no answer.
             let _ = inbox.send(to_inbound(voter, response)).await;
@@ -129,8 +129,8 @@ pub fn request_votes(
 
 fn to_inbound(voter: NodeName, response: Result<v1::VoteResponse, Refusal>) -> Inbound {
     let response = response.map(|response| match response.vote {
-        Some(vote) => VoteOutcome::Vote(wire::signed_message_in(vote)),
-        None => VoteOutcome::Conflict(conflicts_in(&response.in_the_way)),
+        Some(vote) => VoteOutcome::Vote(wire::signed_message_from_proto(vote)),
+        None => VoteOutcome::Conflict(conflicts_from_proto(&response.in_the_way)),
     });
     match read_vote(&voter, response) {
         Ok(vote) => Inbound::Vote(vote),
@@ -139,7 +139,7 @@ fn to_inbound(voter: NodeName, response: Result<v1::VoteResponse, Refusal>) -> I
 }
 
 /// Converts conflicting reservations to the wire format.
-pub fn conflicts_out(found: &[BucketConflict]) -> Vec<v1::InTheWay> {
+pub fn conflicts_to_proto(found: &[BucketConflict]) -> Vec<v1::InTheWay> {
     let range = |i: &Interval| [i.from().to_be_bytes(), i.to().to_be_bytes()].concat();
     let one =
         |f: &BucketConflict| v1::InTheWay { line: f.bucket.0.0.to_vec(), taken: f.taken.iter().map(range).collect() };
@@ -147,7 +147,7 @@ pub fn conflicts_out(found: &[BucketConflict]) -> Vec<v1::InTheWay> {
 }
 
 /// Parses the conflicting reservations that a voter reports. They are only a hint, so malformed ones are skipped.
-pub fn conflicts_in(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
+pub fn conflicts_from_proto(found: &[v1::InTheWay]) -> Vec<BucketConflict> {
     let number = |bytes: &[u8]| bytes.try_into().ok().map(u128::from_be_bytes);
     let range = |bytes: &Vec<u8>| {
         let (from, to) = bytes.split_at_checked(16)?;

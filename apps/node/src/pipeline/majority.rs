@@ -42,7 +42,7 @@ pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>
     let responses = join_all(peers.clone().into_iter().map(request_vote)).await;
     let (mut statements, mut refusals) = (vec![own], Vec::new());
     for (peer, response) in peers.into_iter().zip(responses) {
-        let refusal = match response.map(|statement| wire::signed_message_in(statement.unwrap_or_default())) {
+        let refusal = match response.map(|statement| wire::signed_message_from_proto(statement.unwrap_or_default())) {
             Ok(statement) if signer(&statement, bundle.roster()).as_ref() == Some(&peer) => {
                 statements.push(statement);
                 continue;

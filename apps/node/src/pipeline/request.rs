@@ -36,7 +36,7 @@ pub async fn verify_forwarded(
     envelope: Option<v1::Envelope>,
     origin: &Origin,
 ) -> Result<VerifiedIntent, Refusal> {
-    let envelope: Envelope = wire::envelope_in(envelope)?;
+    let envelope: Envelope = wire::envelope_from_proto(envelope)?;
     match content::verify_with_content(ctx, envelope.clone(), origin).await {
         Ok(verified) => Ok(verified),
         Err(refusal) => Err(decisions::refuse_unverified(ctx, &envelope, origin.clone(), refusal).await),
@@ -87,7 +87,7 @@ pub async fn get_or_fetch_key(
     }
     let request = v1::FetchKeyRequest { name: name.to_string() };
     let response = ctx.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
-    let certificate = wire::key_certificate_in(response.certificate);
+    let certificate = wire::key_certificate_from_proto(response.certificate);
     let verified_record =
         ctx.vouchers.verify(ctx.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
     let record = verified_record.ok()??;

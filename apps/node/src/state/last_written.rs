@@ -23,6 +23,6 @@ impl LastWritten {
     pub fn signed(&self, boot: &BootIdentity) -> Option<v1::Statement> {
         let mut last = self.0.lock();
         let (entry, signed) = last.as_mut()?;
-        Some(signed.get_or_insert_with(|| wire::signed_message_out(&entry.sign(boot.key(), boot.cert()))).clone())
+        Some(signed.get_or_insert_with(|| wire::signed_message_to_proto(&entry.sign(boot.key(), boot.cert()))).clone())
     }
 }

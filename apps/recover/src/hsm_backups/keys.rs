@@ -88,7 +88,9 @@ fn verify_cards(reader: &Reader<'_>, file: &KeyFile, domain: &DomainKeys) -> any
             (rows, decrypted) = (rows + 1, decrypted + u64::from(decrypts));
         }
     }
-    Ok(format!("card token records (including deleted cards): {rows}, card numbers decrypted and verified: {decrypted}"))
+    Ok(format!(
+        "card token records (including deleted cards): {rows}, card numbers decrypted and verified: {decrypted}"
+    ))
 }
 
 /// The keys of a token domain, by version.

@@ -164,7 +164,7 @@ pub struct IntentReceived {
     /// The envelope, as received.
     #[prost(message, optional, tag = "1")]
     pub envelope: ::core::option::Option<::tally_formats::Envelope>,
-    /// `tally_domain::dsse::content_digest` of the envelope.
+    /// SHA-256 of the envelope's DSSE pre-authentication encoding.
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(oneof = "intent_received::Sender", tags = "3, 4")]
@@ -267,7 +267,7 @@ pub struct SessionFailed {
     /// The request, where there is one.
     #[prost(bytes = "vec", optional, tag = "1")]
     pub request_id: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
-    /// A `tally_domain::Reason` code.
+    /// An error reason, as listed in `docs/reference/errors.md`.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
     /// The node at fault, if the protocol identifies one.
@@ -348,7 +348,7 @@ pub struct Permitted {
 /// The policy denies the request, or the node refuses it for another reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
-    /// A `tally_domain::Reason` code.
+    /// An error reason, as listed in `docs/reference/errors.md`.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
     /// The deciding rule or the nearest miss. Empty if no rule was evaluated.
@@ -558,7 +558,7 @@ pub struct WrappedBody {
     /// The request.
     #[prost(message, optional, tag = "1")]
     pub cause: ::core::option::Option<CausingRequestBody>,
-    /// The intent's action.
+    /// The intent's action, numbered as in `tally.formats.v1.IntentBody.action`.
     #[prost(uint32, tag = "2")]
     pub call: u32,
     /// The KEK.
@@ -606,7 +606,7 @@ pub struct TokensUsedBody {
     /// The request.
     #[prost(message, optional, tag = "1")]
     pub cause: ::core::option::Option<CausingRequestBody>,
-    /// The intent's action.
+    /// The intent's action, numbered as in `tally.formats.v1.IntentBody.action`.
     #[prost(uint32, tag = "2")]
     pub action: u32,
     /// The token domain.

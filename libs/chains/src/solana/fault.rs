@@ -50,7 +50,10 @@ pub enum BadSolana {
         address: String,
     },
     /// A token account that belongs to another wallet than the transaction or the request says.
-    #[error("the transaction neither transfers to nor creates the associated token account of the payee {payee}, whom the request names")]
+    #[error(
+        "the transaction neither transfers to nor creates the associated token account of the payee {payee}, \
+         whom the request names"
+    )]
     PayeeMismatch {
         /// The wallet that was named.
         payee: String,

@@ -14,7 +14,9 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let path = DerivationPath::parse("m/0/7")?;
     let fast = client.key(&KeyName::parse("fast")?).await?;
-    let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("the demo key `fast` is not a threshold key") };
+    let KeyBacking::Threshold { chain_code, .. } = &fast.backing else {
+        anyhow::bail!("the demo key `fast` is not a threshold key")
+    };
     let chain_code = chain_code.context("fast has no chain code")?;
     let child = crosscheck::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
     let fast_rule = sign_with_child(client, &fast.name, &path, &child).await?;

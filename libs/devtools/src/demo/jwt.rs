@@ -22,7 +22,9 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let intent = client.sign_intent(RequestParams::create_hsm_key(KeyName::parse("jwt")?, &spec).note("demo"))?;
     let created = client.create_key(&intent).await?;
     let key = created.key;
-    let KeyBacking::Hsm { home, .. } = &key.backing else { bail!("this demo step needs the HSM key from an earlier step, but none was created") };
+    let KeyBacking::Hsm { home, .. } = &key.backing else {
+        bail!("this demo step needs the HSM key from an earlier step, but none was created")
+    };
     ensure!(key.state == "active" && *home == spec.home, "the key is {} at {home}", key.state);
 
     let head = json!({ "alg": "ES256", "typ": "JWT", "kid": "jwt" });

@@ -105,7 +105,9 @@ pub async fn restart(tour: &mut Tour) -> StepReport {
     cluster.start_all()?;
     cluster.wait_ready(client).await?;
     let client = tour.client()?;
-    let Some(done) = &tour.transfer else { bail!("this demo step needs the transfer that an earlier step signs, but none was signed") };
+    let Some(done) = &tour.transfer else {
+        bail!("this demo step needs the transfer that an earlier step signs, but none was signed")
+    };
     sign::expect_same_result(client, done).await?;
     let mut lines = sign::one_transfer(tour, 12).await?;
     lines.extend(sign::message(tour).await?);

@@ -73,7 +73,9 @@ pub async fn opaque_call(tour: &Tour) -> StepReport {
 /// Repeats a request at every signer, then reuses its request ID with different content.
 pub async fn retry(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let Some(done) = &tour.transfer else { bail!("this demo step needs the transfer that an earlier step signs, but none was signed") };
+    let Some(done) = &tour.transfer else {
+        bail!("this demo step needs the transfer that an earlier step signs, but none was signed")
+    };
     for index in 0..usize::from(SIGNERS) {
         let Some(one) = client.only(index) else { continue };
         expect_same_result(&one, done).await?;

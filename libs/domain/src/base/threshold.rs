@@ -14,7 +14,8 @@ pub struct Threshold {
 /// An invalid combination of t and n.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "threshold {t} of {n} is not possible: a key has 2 to 16 share holders, and the number that sign must be more than half of them and at most all of them; for example, use 2 of 3"
+    "threshold {t} of {n} is not possible: a key has 2 to 16 share holders, and the number that sign must be more \
+     than half of them and at most all of them; for example, use 2 of 3"
 )]
 pub struct BadThreshold {
     /// Signers asked for.

@@ -206,7 +206,7 @@ pub struct CardImage {
     /// Ciphertext and tag.
     #[prost(bytes = "vec", optional, tag = "5")]
     pub sealed: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
-    /// The card network, numbered as in `tally_domain::token::Brand`.
+    /// The card network, numbered as in `tally.formats.v1.TokenDomainBody.brands`.
     #[prost(uint32, optional, tag = "6")]
     pub brand: ::core::option::Option<u32>,
     /// The first digits of the card number (the BIN).

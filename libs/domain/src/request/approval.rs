@@ -55,7 +55,10 @@ pub enum BadApproval {
     #[error("the approval is not canonical protobuf of known, valid fields")]
     NotCanonical,
     /// The signature is not by one of the approver's keys.
-    #[error("the approval's signature does not verify under any of the approver's keys; check that the key file or passkey belongs to this approver")]
+    #[error(
+        "the approval's signature does not verify under any of the approver's keys; check that the key file or \
+         passkey belongs to this approver"
+    )]
     Signature,
 }
 

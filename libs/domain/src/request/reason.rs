@@ -187,7 +187,8 @@ reasons! {
     ApprovalInitiator = "APPROVAL_INITIATOR", PermissionDenied, "The approver operates the client that sent this \
          request, and so cannot approve or reject it. Ask another approver.";
     /// The approver is in no group whose approval the request needs.
-    NotAnApprover = "NOT_AN_APPROVER", PermissionDenied, "The approver is not in any group whose approval this request needs. Ask a member of one of those groups.";
+    NotAnApprover = "NOT_AN_APPROVER", PermissionDenied, "The approver is not in any group whose approval this \
+         request needs. Check that you used the right key file, or ask a member of one of those groups.";
     /// The approver has already approved.
     AlreadyApproved = "ALREADY_APPROVED", AlreadyExists, "This approver has already approved the request, and counts \
          only once, even with another key. Ask another approver.";
@@ -244,7 +245,7 @@ reasons! {
          allow this kind of content. Use another key.";
     /// A freeze covers the key.
     Frozen = "FROZEN", PermissionDenied, "The key or the whole cluster is frozen. To lift the freeze, run `tally \
-         unfreeze`, which requires a majority of nodes.";
+         unfreeze --key NAME` (omit `--key` for a cluster-wide freeze), which requires a majority of nodes.";
     /// No such freeze.
     FreezeNotFound = "FREEZE_NOT_FOUND", NotFound, "This node has no such freeze with this scope. List the freezes in force with `tally unfreeze --dry-run`.";
     /// The key is not active.
@@ -336,8 +337,9 @@ reasons! {
     /// The token domain does not accept the card brand.
     CardBrand = "CARD_BRAND", InvalidArgument, "The token domain does not accept cards of this brand. List the accepted brands with `tally domain show`.";
     /// Too few tokens are left for these digits.
-    TokensExhausted = "TOKENS_EXHAUSTED", ResourceExhausted, "Half of all card tokens that preserve these digits \
-         have been issued, which is the safe maximum. Use a domain whose format has more possible card tokens.";
+    TokensExhausted = "TOKENS_EXHAUSTED", ResourceExhausted, "Half of all card tokens that preserve this card's \
+         first and last digits have been issued, which is the safe maximum. Use a domain whose format has more \
+         possible card tokens.";
     /// The client seems to guess card numbers.
     EnumerationGuard = "ENUMERATION_GUARD", ResourceExhausted, "Too many different card numbers with the same first \
          and last digits have been tried. Retry later, or ask an administrator.";

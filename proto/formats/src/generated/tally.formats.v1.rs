@@ -349,6 +349,8 @@ pub struct TokenDomainBody {
     #[prost(uint32, tag = "8")]
     pub life_s: u32,
     /// The accepted card brands, in ascending order. Empty accepts all brands.
+    /// 0 = unknown, 1 = visa, 2 = mastercard, 3 = amex, 4 = discover, 5 = diners, 6 = jcb, 7 = unionpay, 8 = maestro,
+    /// 9 = mir, 10 = rupay, 11 = elo, 12 = hipercard, 13 = verve, 14 = uatp.
     #[prost(uint32, repeated, tag = "9")]
     pub brands: ::prost::alloc::vec::Vec<u32>,
 }
@@ -368,7 +370,7 @@ pub struct DomainChangeBody {
 /// An operation on card tokens. The public API calls it `tally.v1.TokenCallBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenCallBody {
-    /// The intent's action.
+    /// The intent's action, numbered as in `IntentBody.action`.
     #[prost(uint32, tag = "1")]
     pub action: u32,
     /// The purpose of the operation, as the policy names it.
@@ -583,7 +585,10 @@ pub struct IntentBody {
     pub client: ::prost::alloc::string::String,
     /// 1 = sign, 2 = create key, 3 = create HSM key, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap, 8 = create
     /// KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key, 24 = refresh, 25 = repair, 26 =
-    /// reshare, 30 = veto. The requests of TokenService use 40 to 50.
+    /// reshare, 30 = veto. The requests of TokenService use these actions:
+    /// 40 = create token domain, 41 = change token domain, 42 = tokenize, 43 = reveal, 44 = search for card tokens,
+    /// 45 = show card token, 46 = delete card token, 47 = tokenize many, 48 = reveal many, 49 = suspend card token,
+    /// 50 = resume card token.
     #[prost(uint32, tag = "4")]
     pub action: u32,
     /// The name of the key that the request is for.

@@ -25,7 +25,7 @@ const STAGES: [Stage; 4] = [Stage::Hello, Stage::Offline, Stage::Vote, Stage::Co
 
 const BEHAVIOURS: [(Behaviour, Blame, &str); 21] = [
     (Behaviour::EquivocateHello, Nobody, "Mismatch"),
-    (Behaviour::WrongSubject, Nobody, "Mismatch"),
+    (Behaviour::WrongSessionParams, Nobody, "Mismatch"),
     (Behaviour::FlipEcho, Nobody, "Mismatch"),
     (Behaviour::Malformed, Named, "malformed message"),
     (Behaviour::Oversized, Named, "Oversized"),
@@ -40,11 +40,11 @@ const BEHAVIOURS: [(Behaviour, Blame, &str); 21] = [
     (Behaviour::VoteSigners, Named, "the vote differs from this node's vote"),
     (Behaviour::VoteBundle, Named, "the vote differs from this node's vote"),
     (Behaviour::VoteNonce, Nobody, "Mismatch"),
-    (Behaviour::VoteOfAnother, Named, "not signed by its sender"),
+    (Behaviour::VoteOfOtherMember, Named, "not signed by its sender"),
     (Behaviour::VoteForgedBoot, Named, "signature does not verify"),
     (Behaviour::VoteOtherType, Named, "signature does not verify"),
     (Behaviour::FlipPartial, Banned, "Partial"),
-    (Behaviour::PartialOfAnother, Nobody, "Mismatch"),
+    (Behaviour::ReplayedPartial, Nobody, "Mismatch"),
 ];
 
 struct Run<'a> {

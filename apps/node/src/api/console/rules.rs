@@ -42,7 +42,7 @@ pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
 /// The bundles that can still be vetoed.
 pub fn proposals(node: &Node) -> Result<Vec<Value>, ApiError> {
     let to_json = |known: &bundle::KnownBundle| {
-        let proposal = bundle::encode::proposal_out(&node.bundles, known);
+        let proposal = bundle::encode::proposal_to_proto(&node.bundles, known);
         let changes = proposal
             .changes
             .iter()

@@ -43,7 +43,7 @@ impl ActivityApi {
         check_same_tenant(&client, &tenant(&params.tenant)?)?;
         let v1::SearchRequestsRequest { tenant, filter, page_size, page_token } = params;
         let page = v1::ListRequestsRequest { tenant, page_size, page_token };
-        let found = match filter_in(filter) {
+        let found = match filter_from_proto(filter) {
             empty if empty == Filter::default() => list_page(&self.0, &client, &page).await,
             filter => found(&self.0, &client, filter, page).await,
         };
@@ -56,7 +56,7 @@ impl ActivityApi {
     ) -> Result<Response<v1::ExportRequestsResponse>, Status> {
         let (client, params) = (client(&self.0, &request)?, request.into_inner());
         let (scope, filter, language) =
-            (scope(&client, &params.tenant)?, filter_in(params.filter), language(&params.language)?);
+            (scope(&client, &params.tenant)?, filter_from_proto(params.filter), language(&params.language)?);
         let part = activity::query(&self.0.activity, move |index, behind| {
             (behind == 0).then(|| index.csv(&scope, &filter, &params.page_token, language)).transpose()
         });
@@ -158,7 +158,7 @@ fn details(entry: Entry) -> v1::RequestDetails {
     v1::RequestDetails { state, rule, reason, note, transaction, payment_count, payments }
 }
 
-fn filter_in(filter: Option<v1::RequestFilter>) -> Filter {
+fn filter_from_proto(filter: Option<v1::RequestFilter>) -> Filter {
     let v1::RequestFilter { since_ms, until_ms, state, key, payee, note, text, least, most } =
         filter.unwrap_or_default();
     let [since, until] = [since_ms, until_ms].map(|time| Some(time).filter(|time| *time > 0));

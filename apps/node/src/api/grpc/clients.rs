@@ -105,7 +105,7 @@ impl ClientApi {
         let work = |Call { ctx, client, envelope }, _| async move {
             let (tenant, id) = cancel::cancel(&ctx, &client, envelope).await?;
             let row = ctx.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
-            let request = approval::with_approvals(&ctx, wire::request_out(row), &tenant).await?;
+            let request = approval::with_approvals(&ctx, wire::request_to_proto(row), &tenant).await?;
             Ok(v1::CancelRequestResponse { request: Some(request) })
         };
         serve(&self.0, request, span!("cancel"), RunMode::ToCompletion, work).await
@@ -190,7 +190,7 @@ impl ClientApi {
                 return Err(refused(Reason::KeyPurpose));
             }
             return Ok(Response::new(v1::GetKeyResponse {
-                key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&key_entry))),
+                key: Some(with_current_state(&self.0, key::encode::hsm_key_to_proto(&key_entry))),
             }));
         }
         let key_entry = find_threshold_key(&self.0, &visibility, &request.get_ref().name)?;
@@ -201,7 +201,7 @@ impl ClientApi {
             .transpose()
             .map_err(|_| refused(Reason::Tampered))?;
         Ok(Response::new(v1::GetKeyResponse {
-            key: Some(with_current_state(&self.0, key::encode::key_out(&key_entry, certificate.as_ref()))),
+            key: Some(with_current_state(&self.0, key::encode::key_to_proto(&key_entry, certificate.as_ref()))),
         }))
     }
 
@@ -211,12 +211,12 @@ impl ClientApi {
         let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
         hsm_keys.retain(|key_entry| !key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
-        let threshold = threshold.map(|key_entry| key::encode::key_out(key_entry, None));
+        let threshold = threshold.map(|key_entry| key::encode::key_to_proto(key_entry, None));
         let mut keys: Vec<v1::Key> = threshold
             .chain(
                 hsm_keys
                     .iter()
-                    .map(|key_entry| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_out(key_entry) }),
+                    .map(|key_entry| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_to_proto(key_entry) }),
             )
             .map(|key| with_current_state(&self.0, key))
             .collect();
@@ -304,7 +304,7 @@ pub async fn full_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refu
 }
 
 async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::GetStatusResponse, Refusal> {
-    let hsm = load::hsm_status(wire::hsm_out(node.hsm.status().await), visibility);
+    let hsm = load::hsm_status(wire::hsm_to_proto(node.hsm.status().await), visibility);
     Ok(v1::GetStatusResponse {
         cluster: node.boot.cluster.to_string(),
         node: node.name().to_string(),

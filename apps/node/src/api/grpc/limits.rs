@@ -53,7 +53,7 @@ impl LimitApi {
             let of_limit = named.iter().filter(|named| named.limit == info.id);
             for named in of_limit.filter(|named| visibility.sees_bucket(&info, &named.by, owner)) {
                 let state = node.store.bucket(&named.bucket).map_err(|e| status(&e.into()))?;
-                buckets.push(bucket_out(named, &state, &info, now));
+                buckets.push(bucket_to_proto(named, &state, &info, now));
             }
             limits.push(limit(info, buckets));
         }
@@ -81,7 +81,7 @@ fn limit(info: LimitSummary, buckets: Vec<v1::LimitLine>) -> v1::Limit {
     }
 }
 
-fn bucket_out(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, now: UnixMillis) -> v1::LimitLine {
+fn bucket_to_proto(named: &NamedBucket, state: &BucketLedger, info: &LimitSummary, now: UnixMillis) -> v1::LimitLine {
     let mut reserved_ranges = reserved_ranges(state, info.window_ms, now);
     let more = reserved_ranges.len() > RANGES_MAX;
     reserved_ranges.truncate(RANGES_MAX);

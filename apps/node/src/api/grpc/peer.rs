@@ -52,7 +52,7 @@ fn spawn_store_result(
 ) -> Result<JoinHandle<Result<v1::CompleteResponse, Refusal>>, Status> {
     let from = leader(node, &request)?;
     let (node, mut request) = (node.clone(), request.into_inner());
-    node.fences.record_last_entry(&from, request.leaf.take().map(wire::signed_message_in));
+    node.fences.record_last_entry(&from, request.leaf.take().map(wire::signed_message_from_proto));
     let work = async move {
         // Let the response to `HandResult` go out first, because the leader's client is waiting for it.
         tokio::task::yield_now().await;
@@ -141,7 +141,7 @@ impl PeerApi {
     async fn deliver(&self, request: Request<v1::DeliverRequest>) -> Result<Response<v1::DeliverResponse>, Status> {
         let from = unfenced_peer(&self.0, &request)?;
         let frame = request.into_inner();
-        self.0.fences.record_last_entry(&from, frame.leaf.map(wire::signed_message_in));
+        self.0.fences.record_last_entry(&from, frame.leaf.map(wire::signed_message_from_proto));
         let session = wire::session(&frame.session).map_err(|r| status(&r))?;
         let delivered = self.0.sign.sessions().deliver(session, from, frame.from, frame.message);
         delivered.map(|()| Response::new(v1::DeliverResponse {})).map_err(|r| status(&r))

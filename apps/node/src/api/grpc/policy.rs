@@ -116,7 +116,8 @@ impl PolicyApi {
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         client(&self.node, &request)?;
         let known = bundle::all(&self.node.bundles).map_err(|r| status(&r))?;
-        let proposals = known.iter().map(|known| bundle::encode::proposal_out(&self.node.bundles, known)).collect();
+        let proposals =
+            known.iter().map(|known| bundle::encode::proposal_to_proto(&self.node.bundles, known)).collect();
         Ok(Response::new(v1::HistoryResponse { proposals }))
     }
 
@@ -156,7 +157,7 @@ impl PolicyApi {
         check_same_tenant(&client, &tenant)?;
         let row = find_request(&self.node.log, &tenant, id).map_err(|r| status(&r))?;
         let outcome = match is_reported_here(&self.node, &row) || approval::is_known(&self.node, &row) {
-            true => Some(approval::with_approvals(&self.node, wire::request_out(row.clone()), &tenant).await),
+            true => Some(approval::with_approvals(&self.node, wire::request_to_proto(row.clone()), &tenant).await),
             false => None,
         };
         let outcome = outcome.transpose().map_err(|r| status(&r))?.map(|request| explain::outcome(&request));

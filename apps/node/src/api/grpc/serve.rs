@@ -74,7 +74,7 @@ pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Resul
         node.check_can_participate().map_err(|r| status(&r))?;
     }
     let mut message = request.into_inner();
-    let envelope = wire::envelope_in(message.take_envelope()).map_err(|r| status(&r))?;
+    let envelope = wire::envelope_from_proto(message.take_envelope()).map_err(|r| status(&r))?;
     // Boxed, so that the code of a task is compiled once for each type of answer.
     let work = work(Call { ctx: node.pipeline.clone(), client, envelope }, message).instrument(span);
     let work = match mode {

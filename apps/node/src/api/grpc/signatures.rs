@@ -32,7 +32,7 @@ pub async fn sign_one(
 ) -> Result<v1::SignResponse, Status> {
     let span = tracing::info_span!("sign", client = %caller, request = field::Empty);
     node.check_can_participate().map_err(|r| status(&r))?;
-    let envelope = wire::envelope_in(intent).map_err(|r| status(&r))?;
+    let envelope = wire::envelope_from_proto(intent).map_err(|r| status(&r))?;
     let node = node.clone();
     let work = async move {
         let stored =

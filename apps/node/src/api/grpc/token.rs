@@ -66,7 +66,7 @@ impl TokenApi {
         self.0.check_can_participate().map_err(|r| status(&r))?;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| refused(Reason::Malformed))?;
-        let envelope = wire::envelope_in(envelope(first)).map_err(|r| status(&r))?;
+        let envelope = wire::envelope_from_proto(envelope(first)).map_err(|r| status(&r))?;
         let call = Call { ctx: self.0.pipeline.clone(), client, envelope };
         let batch = CardStream::open(&self.0.vault, call, action).await.map_err(|r| status(&r))?;
         Ok((batch, inbound))
@@ -84,7 +84,7 @@ impl TokenApi {
     }
 
     /// A token domain as clients see it. Includes its keys if this is its home node.
-    fn domain_out(&self, key_entry: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
+    fn domain_to_proto(&self, key_entry: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
         let node = &self.0;
         let mut out = v1::TokenDomain {
             name: key_entry.record.name.to_string(),
@@ -98,7 +98,7 @@ impl TokenApi {
             let loaded = node.vault.vaults().load(&domain).map_err(|r| status(&r))?;
             add_domain_details(&mut out, &loaded);
             let in_progress = rotations(&node.vault, &domain).map_err(|r| status(&r))?;
-            out.rotations = in_progress.iter().map(rotation_out).collect();
+            out.rotations = in_progress.iter().map(rotation_to_proto).collect();
             let pending_destruction = node.vault.vaults().store.keys_to_destroy().map_err(|e| status(&e.into()))?;
             out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
         } else if key_entry.state() == KeyState::Active {
@@ -154,7 +154,7 @@ fn add_domain_details(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
     out.keys = keks.chain(data).chain(index).collect();
 }
 
-fn rotation_out(row: &tally_ports::store::tokens::RotationRow) -> v1::DomainRotation {
+fn rotation_to_proto(row: &tally_ports::store::tokens::RotationRow) -> v1::DomainRotation {
     let state = match row.state {
         RotationState::Running => "running",
         RotationState::Paused => "paused",
@@ -201,7 +201,7 @@ impl TokenApi {
             serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
                 .await?
                 .into_inner();
-        Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_out(&key_entry)?), rule }))
+        Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_to_proto(&key_entry)?), rule }))
     }
 
     async fn change_domain(
@@ -220,7 +220,7 @@ impl TokenApi {
     ) -> Result<Response<v1::GetDomainResponse>, Status> {
         let key_entry = self.find_visible(&request.get_ref().name, &visibility(&self.0, &request)?)?;
         check_is_home(&key_entry.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
-        Ok(Response::new(v1::GetDomainResponse { domain: Some(self.domain_out(&key_entry)?) }))
+        Ok(Response::new(v1::GetDomainResponse { domain: Some(self.domain_to_proto(&key_entry)?) }))
     }
 
     async fn list_domains(
@@ -231,7 +231,7 @@ impl TokenApi {
         let all = self.0.hsm_keys.all().into_iter();
         let visible =
             all.filter(|key_entry| key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
-        let domains = visible.map(|key_entry| self.domain_out(&key_entry)).collect::<Result<_, _>>()?;
+        let domains = visible.map(|key_entry| self.domain_to_proto(&key_entry)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::ListDomainsResponse { domains }))
     }
 

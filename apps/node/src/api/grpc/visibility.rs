@@ -53,7 +53,7 @@ impl Visibility {
             Scope::All => true,
             Scope::Key(key) => self.sees_key(node, key),
         });
-        visible.map(wire::freeze_out).collect()
+        visible.map(wire::freeze_to_proto).collect()
     }
 
     /// Whether the caller may see a limit. A limit shared between tenants would reveal their activity to each other.

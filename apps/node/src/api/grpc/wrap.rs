@@ -87,7 +87,7 @@ impl KeyWrapApi {
         let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateKek).await?).await };
         let (key_entry, rule) =
             serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
-        Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&key_entry)?), rule }))
+        Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_to_proto(&key_entry)?), rule }))
     }
 
     async fn change_kek(
@@ -107,7 +107,7 @@ impl KeyWrapApi {
             return Err(refused(Reason::KeyPurpose));
         }
         check_is_home(&key_entry.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
-        Ok(Response::new(v1::GetKekResponse { kek: Some(self.kek_out(&key_entry)?) }))
+        Ok(Response::new(v1::GetKekResponse { kek: Some(self.kek_to_proto(&key_entry)?) }))
     }
 
     async fn list_keks(&self, request: Request<v1::ListKeksRequest>) -> Result<Response<v1::ListKeksResponse>, Status> {
@@ -115,20 +115,20 @@ impl KeyWrapApi {
         let is_kek = |key_entry: &HsmKeyEntry| matches!(key_entry.record.material, Material::Kek { .. });
         let all = self.0.hsm_keys.all().into_iter();
         let keks = all.filter(|key_entry| is_kek(key_entry) && visibility.sees_tenant(Some(&key_entry.record.tenant)));
-        let keks = keks.map(|key_entry| Ok(v1::Kek { certificate: Vec::new(), ..self.kek_out(&key_entry)? }));
+        let keks = keks.map(|key_entry| Ok(v1::Kek { certificate: Vec::new(), ..self.kek_to_proto(&key_entry)? }));
         Ok(Response::new(v1::ListKeksResponse { keks: keks.collect::<Result<_, Status>>()? }))
     }
 }
 
 impl KeyWrapApi {
     /// A KEK as clients see it. Includes its versions if this is its home node.
-    fn kek_out(&self, key_entry: &HsmKeyEntry) -> Result<v1::Kek, Status> {
+    fn kek_to_proto(&self, key_entry: &HsmKeyEntry) -> Result<v1::Kek, Status> {
         let versions = if key_entry.record.home == *self.0.name() {
             self.0.store.kek_versions(Some(&key_entry.record.name)).map_err(|e| status(&e.into()))?
         } else {
             Vec::new()
         };
-        let mut kek = key::encode::kek_out(key_entry, &versions);
+        let mut kek = key::encode::kek_to_proto(key_entry, &versions);
         if is_frozen(&self.0, &key_entry.record.name, &kek.state) {
             kek.state = FROZEN.into();
         }

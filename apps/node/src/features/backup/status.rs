@@ -39,7 +39,7 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
     }
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
-    let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_out(ctx, old, &is_visible)).collect();
+    let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_to_proto(ctx, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
     let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_key(ctx));
     let inventory = ctx.backups.inventory();
@@ -62,7 +62,7 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
         item_count: items.len() as u64,
         missing_count: items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count()
             as u64,
-        items: items.into_iter().take(LISTED_MAX).map(item_out).collect(),
+        items: items.into_iter().take(LISTED_MAX).map(item_to_proto).collect(),
         old_count: old.len() as u64,
         old: old.into_iter().take(LISTED_MAX).collect(),
         drill: drill.map_or("", |drill| drill.outcome.as_str()).into(),
@@ -100,7 +100,7 @@ fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
     BackupItemState::Missing { reason: reason.into() }
 }
 
-fn item_out((kind, BackupItem { name, version, state }): (BackupKind, BackupItem)) -> v1::BackupItem {
+fn item_to_proto((kind, BackupItem { name, version, state }): (BackupKind, BackupItem)) -> v1::BackupItem {
     let (state, reason, made_ms) = match state {
         BackupItemState::BackedUp { created_at: made } => ("backed-up", String::new(), made.0),
         BackupItemState::Missing { reason } => ("missing", reason, 0),
@@ -109,7 +109,7 @@ fn item_out((kind, BackupItem { name, version, state }): (BackupKind, BackupItem
     v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }
 }
 
-fn obsolete_out(
+fn obsolete_to_proto(
     ctx: &BackupContext,
     ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup,
     is_visible: impl Fn(&str) -> bool,

@@ -38,8 +38,9 @@ pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeS
 }
 
 /// Whether the nodes that may be newer than version 0.1 form a quorum. Version 0.1 does not treat the
-/// removal of a right as a restrictive change, and votes only after the time lock. An early vote without a quorum would
-/// only block every other successor of the active bundle until then.
+/// removal of a right as a restrictive change, and votes only after the time lock. A node votes for only one successor
+/// of the active bundle, so an early vote that cannot reach a quorum would block all other proposals until the time
+/// lock ends.
 pub fn quorum_is_newer(ctx: &BundleContext, active: &Bundle) -> bool {
     let names = active.roster().nodes.iter().map(|n| &n.name);
     is_quorum(&newer(names.map(|name| (name, ctx.peers.status(name).edition))), active.roster())

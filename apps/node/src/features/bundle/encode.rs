@@ -7,7 +7,7 @@ use tally_policy::{Change, Direction, changes};
 use tally_proto::v1;
 
 /// Encodes a bundle's state for clients, with its votes, its vetoes and, while it can still become active, its changes.
-pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
+pub fn proposal_to_proto(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
     let row = &known.row;
     let changes = if known.state.is_open() { changes_from_active(ctx, known) } else { Vec::new() };
     v1::Proposal {
@@ -21,7 +21,7 @@ pub fn proposal_out(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
         tightens: row.restrictive,
         vetoed_by: known.vetoes.iter().map(|v| v.by.to_string()).collect(),
         voted_by: voters(ctx, known),
-        changes: changes.iter().map(change_out).collect(),
+        changes: changes.iter().map(change_to_proto).collect(),
     }
 }
 
@@ -49,7 +49,7 @@ fn voters(ctx: &BundleContext, known: &KnownBundle) -> Vec<String> {
         .collect()
 }
 
-fn change_out(change: &Change) -> v1::Change {
+fn change_to_proto(change: &Change) -> v1::Change {
     let direction = match change.direction {
         Direction::Restrictive => "tighter",
         Direction::Permissive => "looser",

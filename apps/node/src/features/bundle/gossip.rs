@@ -75,9 +75,9 @@ async fn announce_to(
     let request = v1::TellBundleRequest {
         version: known.row.bundle.version,
         digest: known.row.bundle.digest.0.to_vec(),
-        vetoes: vetoes.iter().map(wire::signed_message_out).collect(),
+        vetoes: vetoes.iter().map(wire::signed_message_to_proto).collect(),
         certificate: certificate(known)?
-            .map(|c| c.votes.iter().map(wire::signed_message_out).collect())
+            .map(|c| c.votes.iter().map(wire::signed_message_to_proto).collect())
             .unwrap_or_default(),
         without: query.without.iter().map(ToString::to_string).collect(),
         enough_willing: query.stage == Stage::Voting,
@@ -88,7 +88,7 @@ async fn announce_to(
     })?;
     ctx.proposals.record_ack(known.announced_state(), peer);
     if response.vote.is_some() || response.willing {
-        return Ok(Ok(response.vote.map(wire::signed_message_in)));
+        return Ok(Ok(response.vote.map(wire::signed_message_from_proto)));
     }
     // Nodes of version 0.1 give no reason.
     let refusal = Refusal::new(Reason::parse(&response.reason).unwrap_or(Reason::BundleWaits));
@@ -119,7 +119,7 @@ pub async fn on_announcement(
         return Err(protocol_violation());
     }
     for veto in request.vetoes {
-        propose::store_veto(ctx, name, wire::signed_message_in(veto)).await?;
+        propose::store_veto(ctx, name, wire::signed_message_from_proto(veto)).await?;
     }
     let mut is_new = false;
     if bundle::find(ctx, name)?.is_none() {
@@ -138,7 +138,7 @@ pub async fn on_announcement(
         is_new = true;
     }
     if !request.certificate.is_empty() {
-        let certificate = wire::bundle_certificate_in(request.certificate);
+        let certificate = wire::bundle_certificate_from_proto(request.certificate);
         let bytes = bundle::bytes(ctx, &digest)?;
         match propose::activate_certified(ctx, &bytes, &certificate).await {
             Err(chain_error) if chain_error.reason == Reason::BundleChain => catch_up(ctx, &from).await,
@@ -159,7 +159,7 @@ pub async fn on_announcement(
     let query = VoteQuery { stage, without: without.collect::<Result<_, _>>()? };
     Ok(match vote::reply_to_peer(ctx, name, &query).await {
         Ok(vote) => v1::TellBundleResponse {
-            vote: vote.as_ref().map(wire::signed_message_out),
+            vote: vote.as_ref().map(wire::signed_message_to_proto),
             willing: true,
             ..Default::default()
         },
@@ -209,7 +209,7 @@ pub fn activations(
     while let Some(next) = known.iter().find(|k| k.row.previous.is_some_and(|p| p.0 == after.as_slice())) {
         let votes = certificate(next)?.map(|c| c.votes).unwrap_or_default();
         let BundleName { version, digest } = next.row.bundle;
-        let certificate = votes.iter().map(wire::signed_message_out).collect();
+        let certificate = votes.iter().map(wire::signed_message_to_proto).collect();
         activations.push(v1::Activation { version, digest: digest.0.to_vec(), certificate });
         after = digest.0.to_vec();
         if activations.len() == ACTIVATIONS_MAX {
@@ -245,7 +245,7 @@ async fn fetch_and_activate(ctx: &Arc<BundleContext>, peer: &NodeName) -> Result
             Ok(bytes) => bytes,
             Err(_) => fetch(ctx, peer, digest).await?,
         };
-        let certificate = wire::bundle_certificate_in(activation.certificate);
+        let certificate = wire::bundle_certificate_from_proto(activation.certificate);
         propose::activate_certified(ctx, &bytes, &certificate).await?;
     }
     Ok(last)

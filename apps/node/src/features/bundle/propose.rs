@@ -241,7 +241,7 @@ pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, statement: S
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
 pub fn proposal(ctx: &BundleContext, name: BundleName) -> Result<v1::Proposal, Refusal> {
     let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
-    Ok(bundle::encode::proposal_out(ctx, &known))
+    Ok(bundle::encode::proposal_to_proto(ctx, &known))
 }
 
 /// The error for a bundle that fails to load or verify.

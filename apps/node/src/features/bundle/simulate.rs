@@ -78,7 +78,7 @@ pub fn simulate(
             });
             let buckets = limits::usage::with_available_times(ctx, &evaluation.claimant, &counted, at);
             let uncounted = uncounted.iter().map(|charge| charge.limit.to_string()).collect();
-            Ok(v1::Judgement { uncounted, ..evaluation_out(bundle, &evaluation, Some(&buckets), detail_level) })
+            Ok(v1::Judgement { uncounted, ..evaluation_to_proto(bundle, &evaluation, Some(&buckets), detail_level) })
         }
         Err(refused) => Ok(v1::Judgement {
             bundle: bundle.digest().0.to_vec(),
@@ -136,7 +136,7 @@ pub fn evaluation(
 
 /// Encodes a decision for a client. If `usage` is given, a permitted request that exceeds a limit's remaining budget is
 /// reported as denied.
-pub fn evaluation_out(
+pub fn evaluation_to_proto(
     bundle: &Bundle,
     evaluation: &Evaluation,
     usage: Option<&[BucketSnapshot]>,
@@ -161,17 +161,23 @@ pub fn evaluation_out(
     if detail_level == DetailLevel::Rules {
         add_rules(&mut out, evaluation);
         out.charges = match usage {
-            Some(usage) => buckets_out(Some(bundle), &evaluation.buckets, usage),
-            None => {
-                evaluation.charges.iter().map(|charge| charge_out(Some(bundle), &evaluation.buckets, charge)).collect()
-            }
+            Some(usage) => buckets_to_proto(Some(bundle), &evaluation.buckets, usage),
+            None => evaluation
+                .charges
+                .iter()
+                .map(|charge| charge_to_proto(Some(bundle), &evaluation.buckets, charge))
+                .collect(),
         };
     }
     out
 }
 
 /// Encodes current or past limit usage.
-pub fn buckets_out(bundle: Option<&Bundle>, named: &[NamedBucket], usage: &[BucketSnapshot]) -> Vec<v1::LimitCharge> {
+pub fn buckets_to_proto(
+    bundle: Option<&Bundle>,
+    named: &[NamedBucket],
+    usage: &[BucketSnapshot],
+) -> Vec<v1::LimitCharge> {
     let one = |usage: &BucketSnapshot| {
         let BucketSnapshot { limit, bucket, max, window_ms, amount, .. } = usage.clone();
         v1::LimitCharge {
@@ -179,14 +185,14 @@ pub fn buckets_out(bundle: Option<&Bundle>, named: &[NamedBucket], usage: &[Buck
             left: Some(max.saturating_sub(usage.used).to_string()),
             full: usage.available_at.is_some(),
             room_at_ms: usage.available_at.map_or(0, |at| at.0),
-            ..charge_out(bundle, named, &Charge { limit, bucket, max, window_ms, amount })
+            ..charge_to_proto(bundle, named, &Charge { limit, bucket, max, window_ms, amount })
         }
     };
     usage.iter().map(one).collect()
 }
 
 /// Encodes a request's charge on a limit bucket.
-pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &Charge) -> v1::LimitCharge {
+pub fn charge_to_proto(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &Charge) -> v1::LimitCharge {
     let limits = bundle.map(Bundle::limit_summaries).unwrap_or_default();
     let decimals = limits.into_iter().find(|limit| limit.id == charge.limit).and_then(|limit| limit.decimals);
     let by =

@@ -76,11 +76,11 @@ fn announcement(ctx: &FreezeContext, item: &FreezeItem) -> Option<v1::AnnounceFr
         FreezeItem::Freeze(name) => {
             // If the freeze was lifted meanwhile, the peer gets the unfreeze instead.
             let frozen = freezes.in_force().find(|frozen| frozen.name() == *name)?;
-            let freeze = Some(wire::signed_message_out(&frozen.message));
+            let freeze = Some(wire::signed_message_to_proto(&frozen.message));
             Some(v1::AnnounceFreezeRequest { freeze, unfreeze: Vec::new() })
         }
         FreezeItem::Unfreeze(intent) => {
-            let unfreeze = wire::unfreeze_out(&*ctx.announcements.unfreeze_certificate(intent)?);
+            let unfreeze = wire::unfreeze_to_proto(&*ctx.announcements.unfreeze_certificate(intent)?);
             Some(v1::AnnounceFreezeRequest { freeze: None, unfreeze })
         }
     }
@@ -97,10 +97,10 @@ pub async fn on_announcement(
 ) -> Result<(), Refusal> {
     let is_new = match (request.freeze, request.unfreeze) {
         (Some(freeze), unfreeze) if unfreeze.is_empty() => {
-            store_freeze(ctx, &from, wire::signed_message_in(freeze)).await?
+            store_freeze(ctx, &from, wire::signed_message_from_proto(freeze)).await?
         }
         (None, unfreeze) if unfreeze.len() <= ctx.bundle().roster().max_nodes() => {
-            store_unfreeze(ctx, &from, wire::unfreeze_in(unfreeze)).await?
+            store_unfreeze(ctx, &from, wire::unfreeze_from_proto(unfreeze)).await?
         }
         _ => return Err(verification_failed()),
     };
@@ -178,7 +178,7 @@ pub async fn fetch(ctx: &Arc<FreezeContext>, peer: &NodeName) {
         };
         let more = pages.advance(&response.freezes);
         for statement in response.freezes {
-            if let Err(refusal) = store_freeze(ctx, peer, wire::signed_message_in(statement)).await {
+            if let Err(refusal) = store_freeze(ctx, peer, wire::signed_message_from_proto(statement)).await {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "a freeze from the peer was not accepted");
             }
         }
@@ -213,7 +213,8 @@ impl PageCursor {
 pub fn page(ctx: &FreezeContext, skip: u32) -> v1::FetchFreezesResponse {
     let freezes = ctx.freezes.ledger();
     let skip = usize::try_from(skip).unwrap_or(usize::MAX);
-    let freezes = freezes.in_force().skip(skip).take(PAGE_SIZE).map(|frozen| wire::signed_message_out(&frozen.message));
+    let freezes =
+        freezes.in_force().skip(skip).take(PAGE_SIZE).map(|frozen| wire::signed_message_to_proto(&frozen.message));
     v1::FetchFreezesResponse { freezes: freezes.collect() }
 }
 

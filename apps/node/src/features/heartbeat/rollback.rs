@@ -26,7 +26,7 @@ pub fn signatures_for(ctx: &HeartbeatContext, peer: &NodeName) -> Result<v1::Sig
     let size = peer_head(ctx, peer)?.map_or(0, |head| head.size);
     Ok(ctx.fences.with_peer(peer, |state| {
         state.echoed_digest = Some(fences::digest(&state.record.signed));
-        wire::signed_out(&state.record.signed, size)
+        wire::signed_to_proto(&state.record.signed, size)
     }))
 }
 
@@ -40,7 +40,7 @@ pub async fn check_own_signatures(
     peer: &NodeName,
     signed: v1::SignedByNode,
 ) -> Result<(), Refusal> {
-    let (size, signed) = (signed.size, wire::signed_in(signed));
+    let (size, signed) = (signed.size, wire::signed_from_proto(signed));
     let verified = signed.verify(ctx.name(), ctx.bundle().roster());
     let own_size = ctx.store.log_size()?;
     let entry =
@@ -87,7 +87,7 @@ pub async fn fence_if_rolled_back(ctx: &HeartbeatContext, peer: &NodeName, lost_
 pub fn acceptance(ctx: &HeartbeatContext, peer: &NodeName) -> Option<v1::Statement> {
     let accepted = ctx.fences.with_peer(peer, |state| state.record.pending_acceptance.clone());
     let accepted = Acceptance::from_bytes(&accepted).ok()?;
-    Some(wire::signed_message_out(&accepted.sign(ctx.boot.key(), ctx.boot.cert())))
+    Some(wire::signed_message_to_proto(&accepted.sign(ctx.boot.key(), ctx.boot.cert())))
 }
 
 /// Forgets an acceptance that the peer has in its log by now.
@@ -110,7 +110,7 @@ pub async fn log_acceptance(
     peer: &NodeName,
     message: Option<v1::Statement>,
 ) -> Result<(), Refusal> {
-    let Some(statement) = message.map(wire::signed_message_in) else { return Ok(()) };
+    let Some(statement) = message.map(wire::signed_message_from_proto) else { return Ok(()) };
     let verified = Acceptance::verify(&statement, ctx.bundle().roster());
     let Some((_, acceptance)) = verified.ok().filter(|(by, accepted)| by == peer && accepted.node == *ctx.name())
     else {

@@ -1,6 +1,6 @@
 //! Converts keys and KEKs to the wire types that clients see.
 
-use crate::net::wire::signed_message_out;
+use crate::net::wire::signed_message_to_proto;
 use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::keys::KeyEntry;
 use tally_chains::{Wallet, WalletAddress};
@@ -11,7 +11,7 @@ use tally_ports::store::KekVersionRow;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.
-pub fn key_out(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
+pub fn key_to_proto(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
     let record = &entry.record;
     let (scheme, root, chain_code) = (record.scheme, &record.public_key, &record.chain_code);
     let (xpub, evm_address) = match scheme {
@@ -33,7 +33,9 @@ pub fn key_out(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Ke
         public_key: derived_root.map(|derived_root| derived_root.public_key).unwrap_or_default(),
         xpub: xpub.unwrap_or_default(),
         evm_address: evm_address.unwrap_or_default(),
-        certificate: certificate.map(|c| c.signed_records.iter().map(signed_message_out).collect()).unwrap_or_default(),
+        certificate: certificate
+            .map(|c| c.signed_records.iter().map(signed_message_to_proto).collect())
+            .unwrap_or_default(),
         backing: Backing::Threshold.as_str().into(),
         home: String::new(),
         pem: String::new(),
@@ -46,7 +48,7 @@ pub fn key_out(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Ke
 }
 
 /// A key in an HSM as clients see it.
-pub fn hsm_key_out(entry: &HsmKeyEntry) -> v1::Key {
+pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
     let record = &entry.record;
     let (public_key, pem, check_value) = match &record.material {
         Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
@@ -79,17 +81,17 @@ pub fn hsm_key_out(entry: &HsmKeyEntry) -> v1::Key {
 }
 
 /// A KEK as clients see it. Only its home node knows the versions.
-pub fn kek_out(entry: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
+pub fn kek_to_proto(entry: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
     v1::Kek {
         name: entry.record.name.to_string(),
         home: entry.record.home.to_string(),
         state: entry.state().as_str().into(),
-        versions: versions.iter().map(kek_version_out).collect(),
+        versions: versions.iter().map(kek_version_to_proto).collect(),
         certificate: certificate_statements(entry),
     }
 }
 
-fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
+fn kek_version_to_proto(row: &KekVersionRow) -> v1::KekVersion {
     let version = &row.version;
     v1::KekVersion {
         number: version.number.0,
@@ -107,7 +109,7 @@ fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
 }
 
 fn certificate_statements(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
-    entry.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_out).collect()
+    entry.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_to_proto).collect()
 }
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.

@@ -54,7 +54,7 @@ pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::
     // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
     if let Some(certificate) = ctx.retirements.get(&name).and_then(|_| ctx.hsm_keys.get(&name)?.certificate) {
         return Ok(v1::FetchKeyResponse {
-            certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
+            certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
         });
     }
     let row = ctx.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
@@ -62,5 +62,7 @@ pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
     let certificate =
         tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;
-    Ok(v1::FetchKeyResponse { certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect() })
+    Ok(v1::FetchKeyResponse {
+        certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
+    })
 }

@@ -25,8 +25,8 @@ const ANNOUNCEMENTS_MAX: usize = 64;
 /// Builds an announcement.
 pub fn request(intent: &Envelope, statements: &[SignedMessage]) -> v1::AnnounceKeyRequest {
     v1::AnnounceKeyRequest {
-        intent: Some(wire::envelope_out(intent)),
-        statements: statements.iter().map(wire::signed_message_out).collect(),
+        intent: Some(wire::envelope_to_proto(intent)),
+        statements: statements.iter().map(wire::signed_message_to_proto).collect(),
     }
 }
 
@@ -48,7 +48,7 @@ pub async fn on_announcement(
     }
     let verified = request::verify_forwarded(ctx, request.intent, &origin).await?;
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
-    let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_in).collect();
+    let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_from_proto).collect();
     let first = statements.first().ok_or_else(protocol_violation)?;
     let record = tally_signer::hsm_key::check_announcement(&verified, first, &from, roster)?;
     let certificate = match statements.len() {
@@ -67,7 +67,7 @@ pub async fn on_announcement(
         ctx.hsm_keys.put(record.clone(), Some(certificate));
     }
     let statement = record.sign(ctx.boot.key(), ctx.boot.cert());
-    Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_out(&statement)) })
+    Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_to_proto(&statement)) })
 }
 
 /// Durably assigns the name to the key, unless the key already has it.

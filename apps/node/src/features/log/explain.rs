@@ -2,7 +2,7 @@
 
 use crate::clock::now;
 use crate::features::bundle;
-use crate::features::bundle::simulate::{DetailLevel, buckets_out, evaluation, evaluation_out};
+use crate::features::bundle::simulate::{DetailLevel, buckets_to_proto, evaluation, evaluation_to_proto};
 use crate::features::log::LogContext;
 use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use std::sync::Arc;
@@ -137,8 +137,9 @@ impl RequestHistory {
                 Some((evaluation(&ctx.bundles, intent, approvals, bundle, time).ok()??, bundle))
             });
             let buckets = reevaluated.as_ref().map(|(evaluation, _)| evaluation.buckets.as_slice()).unwrap_or_default();
-            out.limits = buckets_out(bundle.as_deref(), buckets, &logged.limits);
-            out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, detail_level));
+            out.limits = buckets_to_proto(bundle.as_deref(), buckets, &logged.limits);
+            out.again =
+                reevaluated.map(|(evaluation, bundle)| evaluation_to_proto(bundle, &evaluation, None, detail_level));
             let is_large = logged.intent.as_ref().is_some_and(|intent| intent.detached.is_some());
             if let Some(reevaluated) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
                 // The first decision already lists each transfer.

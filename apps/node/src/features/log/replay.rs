@@ -8,7 +8,7 @@
 mod timeline;
 mod windows;
 
-use crate::features::bundle::simulate::{buckets_out, codes, evaluation, missing, rules};
+use crate::features::bundle::simulate::{buckets_to_proto, codes, evaluation, missing, rules};
 use crate::features::log::LogContext;
 use crate::features::log::history::{self, LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::net::caller::Caller;
@@ -173,7 +173,7 @@ impl Replay<'_> {
                 timeline.signed || original.is_none_or(|original| original.verdict != "permit"),
             );
             if !exhausted.is_empty() {
-                let exhausted = buckets_out(Some(self.draft), &evaluation.buckets, &exhausted);
+                let exhausted = buckets_to_proto(Some(self.draft), &evaluation.buckets, &exhausted);
                 return Some(DraftDecision { outcome: denied(Reason::VelocityLimit), exhausted, missing: Vec::new() });
             }
         }

@@ -136,7 +136,7 @@ async fn admit_forwarded(
     let forwarded = forwarded.unwrap_or_default();
     bundle::leader_bundle::check(&ctx.bundles, leader, &forwarded.bundle_digest).await?;
     let (mut request, _guard) = Request::from_leader(ctx, leader.clone(), forwarded.intent).await?;
-    request.verified = request.verified.with_approvals(wire::envelopes_in(forwarded.approvals));
+    request.verified = request.verified.with_approvals(wire::envelopes_from_proto(forwarded.approvals));
     let intent = request.verified.intent();
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
     let _action_lock = Change::prepare(ctx, intent).await;
@@ -174,8 +174,8 @@ pub async fn on_vote_request(
     let record = KeyRecord::from_bytes(&request.record).map_err(|_| Refusal::malformed("record"))?;
     let SignedEpochVote { vote, holder } = vote_for_epoch(&ctx, &leader, &permit, &record).await?;
     Ok(v1::ProposeEpochResponse {
-        vote: Some(wire::signed_message_out(&vote)),
-        holder: holder.as_ref().map(wire::signed_message_out),
+        vote: Some(wire::signed_message_to_proto(&vote)),
+        holder: holder.as_ref().map(wire::signed_message_to_proto),
     })
 }
 

@@ -78,7 +78,8 @@ async fn fetch_record(ctx: &RetirementContext, vote: &RetirementVote) -> Option<
     for peer in ctx.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: vote.key.to_string() };
         let response = ctx.peers.call_with_probe(&peer, |mut p| async move { p.fetch_key(request).await }).await;
-        let signed = response.ok().and_then(|mut response| wire::signed_message_in(response.certificate.pop()?).signed);
+        let signed =
+            response.ok().and_then(|mut response| wire::signed_message_from_proto(response.certificate.pop()?).signed);
         if let Some(signed) = signed.filter(|signed| key_digest(&signed.payload) == vote.record) {
             return Some(signed.payload);
         }

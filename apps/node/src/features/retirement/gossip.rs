@@ -121,7 +121,7 @@ async fn fetch(ctx: &Arc<RetirementContext>, peer: &NodeName) -> Result<(), Refu
         let request = v1::FetchKeyEndsRequest { after: after.clone() };
         let page = ctx.peers.call(peer, |mut p| async move { p.fetch_key_ends(request).await }).await?.certificates;
         let is_last = page.len() < PAGE_SIZE;
-        for certificate in page.into_iter().map(certificate_in) {
+        for certificate in page.into_iter().map(certificate_from_proto) {
             let key = certificate.unverified_vote().map_err(|_| violation())?.key.to_string();
             if let Err(refusal) = receive_listed(ctx, peer, certificate).await
                 && refusal.reason != Reason::KeyExists
@@ -144,18 +144,18 @@ async fn fetch(ctx: &Arc<RetirementContext>, peer: &NodeName) -> Result<(), Refu
 pub fn page(ctx: &RetirementContext, after: &str) -> v1::FetchKeyEndsResponse {
     let rest = ctx.retirements.all().into_iter().filter(|retired| retired.vote.key.as_str() > after);
     v1::FetchKeyEndsResponse {
-        certificates: rest.take(PAGE_SIZE).map(|retired| certificate_out(&retired.certificate)).collect(),
+        certificates: rest.take(PAGE_SIZE).map(|retired| certificate_to_proto(&retired.certificate)).collect(),
     }
 }
 
 /// Converts a quorum certificate from the wire format, without verifying it.
-pub fn certificate_in(certificate: v1::KeyEndCertificate) -> RetirementCertificate {
-    RetirementCertificate { votes: certificate.votes.into_iter().map(wire::signed_message_in).collect() }
+pub fn certificate_from_proto(certificate: v1::KeyEndCertificate) -> RetirementCertificate {
+    RetirementCertificate { votes: certificate.votes.into_iter().map(wire::signed_message_from_proto).collect() }
 }
 
 /// Converts a quorum certificate to the wire format.
-pub fn certificate_out(certificate: &RetirementCertificate) -> v1::KeyEndCertificate {
-    v1::KeyEndCertificate { votes: certificate.votes.iter().map(wire::signed_message_out).collect() }
+pub fn certificate_to_proto(certificate: &RetirementCertificate) -> v1::KeyEndCertificate {
+    v1::KeyEndCertificate { votes: certificate.votes.iter().map(wire::signed_message_to_proto).collect() }
 }
 
 fn violation() -> Refusal {

@@ -135,7 +135,7 @@ fn write_for(
     }
     match ctx.store.request(tenant, &request)?.map(|row| row.state) {
         None if !is_synced => {
-            return Ok(Some(Write::ReserveId(reserve_id_in(id, former).ok_or(Reason::ProtocolViolation)?)));
+            return Ok(Some(Write::ReserveId(reserve_id_from_proto(id, former).ok_or(Reason::ProtocolViolation)?)));
         }
         None => {}
         // Another intent may replace this row, now or after its next denial, and the ID would then look unused. A row
@@ -148,7 +148,7 @@ fn write_for(
     Ok(Some(Write::StateSync(StateSyncWrite::Request(inherited))))
 }
 
-fn reserve_id_in(id: &v1::TakenId, key: &KeyRecord) -> Option<ReserveId> {
+fn reserve_id_from_proto(id: &v1::TakenId, key: &KeyRecord) -> Option<ReserveId> {
     Some(ReserveId {
         tenant: key.tenant.clone(),
         request: RequestId::from_slice(&id.request_id)?,

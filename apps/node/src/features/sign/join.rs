@@ -34,7 +34,7 @@ pub async fn propose_sign(
     bundle::leader_bundle::check(&ctx.bundles, &leader, &request.bundle_digest).await?;
     let attempt = Attempt(request.attempt);
     member::check_attempt_number(attempt)?;
-    let approvals = wire::envelopes_in(request.approvals);
+    let approvals = wire::envelopes_from_proto(request.approvals);
     let verified =
         request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
@@ -44,18 +44,18 @@ pub async fn propose_sign(
         attempt,
         signers: request.signers,
         reservations: request.claims,
-        abandonments: request.abandonments.into_iter().map(wire::signed_message_in).collect(),
-        pooled: messages::presigned_in(ctx, &leader, &request.presignature, request.offer)?,
+        abandonments: request.abandonments.into_iter().map(wire::signed_message_from_proto).collect(),
+        pooled: messages::presigned_from_proto(ctx, &leader, &request.presignature, request.offer)?,
     };
     let mut response = v1::ProposeSignResponse::default();
     match offload(ctx, verified.intent(), member::join(&NodeHost::new(ctx), leader, &verified, &proposal)).await? {
         ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
         ProposalResponse::Signed(reply) => {
-            (response.offer, response.partial) = (Some(messages::offer_out(ctx, &reply.offer)), reply.partial);
+            (response.offer, response.partial) = (Some(messages::offer_to_proto(ctx, &reply.offer)), reply.partial);
         }
         ProposalResponse::PresignatureMissing => response.out_of_stock = true,
         ProposalResponse::Completed(result) => response.result = result,
-        ProposalResponse::Conflict(conflicts) => response.in_the_way = limits::conflicts_out(&conflicts),
+        ProposalResponse::Conflict(conflicts) => response.in_the_way = limits::conflicts_to_proto(&conflicts),
     }
     Ok(response)
 }
@@ -84,7 +84,7 @@ pub async fn vote(
     request: v1::VoteRequest,
 ) -> Result<v1::VoteResponse, Refusal> {
     ctx.check_same_bundle(&leader, &request.bundle_digest)?;
-    let approvals = wire::envelopes_in(request.approvals);
+    let approvals = wire::envelopes_from_proto(request.approvals);
     let verified =
         request::verify_forwarded(ctx, request.intent, &Origin::Peer(leader.clone())).await?.with_approvals(approvals);
     tracing::Span::current().record("request", verified.intent().request_id.to_string());
@@ -98,12 +98,12 @@ pub async fn vote(
     let key = request::get_or_fetch_key(ctx, &leader, &verified.intent().key).await;
     Ok(match offload(ctx, verified.intent(), member::vote(&host, leader, &verified, key, vote_request)).await? {
         VoteOutcome::Vote(vote) => v1::VoteResponse {
-            vote: Some(wire::signed_message_out(&vote)),
+            vote: Some(wire::signed_message_to_proto(&vote)),
             in_the_way: Vec::new(),
             leaf: ctx.last_log_entry(),
         },
         VoteOutcome::Conflict(conflicts) => {
-            v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None }
+            v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None }
         }
     })
 }
@@ -122,6 +122,6 @@ pub async fn recover(
     // just reported as unknown.
     epochs::check_not_behind(&ctx.shares, &peer, &verified.intent().key, Epoch(request.epoch)).await?;
     let reports = member::report(&NodeHost::new(ctx), &verified).await?;
-    let attempts = reports.attempts.into_iter().map(messages::report_out).collect();
+    let attempts = reports.attempts.into_iter().map(messages::report_to_proto).collect();
     Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: ctx.last_log_entry() })
 }

@@ -15,24 +15,24 @@ use tally_signer::direct::{Offer, Reply};
 use tally_signer::member::{Proposal, ProposalResponse, ProposedPresignature, Reports};
 use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 
-pub(super) fn proposal_out(ctx: &SignContext, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
+pub(super) fn proposal_to_proto(ctx: &SignContext, permit: &Permit, proposal: &Proposal) -> v1::ProposeSignRequest {
     let presigned = proposal.pooled.as_ref();
     v1::ProposeSignRequest {
         session: proposal.session.to_vec(),
-        intent: Some(wire::envelope_out(permit.subject().verified().envelope())),
+        intent: Some(wire::envelope_to_proto(permit.subject().verified().envelope())),
         attempt: proposal.attempt.0,
         epoch: permit.subject().record().epoch.0,
         signers: proposal.signers.clone(),
         bundle_digest: permit.bundle().0.to_vec(),
-        approvals: permit.approvals().iter().map(wire::envelope_out).collect(),
+        approvals: permit.approvals().iter().map(wire::envelope_to_proto).collect(),
         claims: proposal.reservations.clone(),
-        abandonments: proposal.abandonments.iter().map(wire::signed_message_out).collect(),
+        abandonments: proposal.abandonments.iter().map(wire::signed_message_to_proto).collect(),
         presignature: presigned.map(|presigned| presigned.presignature.0.to_vec()).unwrap_or_default(),
-        offer: presigned.and_then(|presigned| presigned.offer.as_ref()).map(|offer| offer_out(ctx, offer)),
+        offer: presigned.and_then(|presigned| presigned.offer.as_ref()).map(|offer| offer_to_proto(ctx, offer)),
     }
 }
 
-pub(super) fn presigned_in(
+pub(super) fn presigned_from_proto(
     ctx: &SignContext,
     leader: &NodeName,
     presignature: &[u8],
@@ -42,26 +42,29 @@ pub(super) fn presigned_in(
         return Ok(None);
     }
     let presignature = Digest::from_slice(presignature).ok_or_else(|| Refusal::malformed("presignature"))?;
-    Ok(Some(ProposedPresignature { presignature, offer: offer.map(|offer| offer_in(ctx, leader, offer)).transpose()? }))
+    Ok(Some(ProposedPresignature {
+        presignature,
+        offer: offer.map(|offer| offer_from_proto(ctx, leader, offer)).transpose()?,
+    }))
 }
 
-pub(super) fn offer_out(ctx: &SignContext, offer: &Offer) -> v1::Offer {
+pub(super) fn offer_to_proto(ctx: &SignContext, offer: &Offer) -> v1::Offer {
     v1::Offer {
-        vote: Some(wire::signed_message_out(&offer.vote)),
+        vote: Some(wire::signed_message_to_proto(&offer.vote)),
         opening: offer.opening.to_vec(),
         leaf: ctx.last_log_entry(),
     }
 }
 
 /// Parses an offer, and keeps the signed log position that came with its vote.
-fn offer_in(ctx: &SignContext, peer: &NodeName, offer: v1::Offer) -> Result<Offer, Refusal> {
-    ctx.fences.record_last_entry(peer, offer.leaf.map(wire::signed_message_in));
-    let read = offer.vote.map(wire::signed_message_in).zip(offer.opening.try_into().ok());
+fn offer_from_proto(ctx: &SignContext, peer: &NodeName, offer: v1::Offer) -> Result<Offer, Refusal> {
+    ctx.fences.record_last_entry(peer, offer.leaf.map(wire::signed_message_from_proto));
+    let read = offer.vote.map(wire::signed_message_from_proto).zip(offer.opening.try_into().ok());
     let bad = || Refusal::new(Reason::ProtocolViolation).with("node", peer.as_str()).with("field", "offer");
     read.map(|(vote, opening)| Offer { vote, opening }).ok_or_else(bad)
 }
 
-pub(super) fn proposal_response_in(
+pub(super) fn proposal_response_from_proto(
     ctx: &SignContext,
     peer: &NodeName,
     response: v1::ProposeSignResponse,
@@ -69,36 +72,42 @@ pub(super) fn proposal_response_in(
     Ok(if !response.result.is_empty() {
         ProposalResponse::Completed(response.result)
     } else if !response.in_the_way.is_empty() {
-        ProposalResponse::Conflict(limits::conflicts_in(&response.in_the_way))
+        ProposalResponse::Conflict(limits::conflicts_from_proto(&response.in_the_way))
     } else if response.out_of_stock {
         ProposalResponse::PresignatureMissing
     } else if let Some(offer) = response.offer {
-        ProposalResponse::Signed(Box::new(Reply { offer: offer_in(ctx, peer, offer)?, partial: response.partial }))
+        ProposalResponse::Signed(Box::new(Reply {
+            offer: offer_from_proto(ctx, peer, offer)?,
+            partial: response.partial,
+        }))
     } else {
         ProposalResponse::Joined(())
     })
 }
 
-pub(super) fn report_out(report: AttemptReport) -> v1::RecoveredAttempt {
+pub(super) fn report_to_proto(report: AttemptReport) -> v1::RecoveredAttempt {
     let mut out =
         v1::RecoveredAttempt { attempt: report.vote.attempt.0, vote: report.vote.to_bytes(), ..Default::default() };
     match report.outcome {
         AttemptOutcome::Released { partial, certificate } => {
             out.partial = partial;
-            out.certificate = Some(wire::certificate_out(&certificate));
+            out.certificate = Some(wire::certificate_to_proto(&certificate));
         }
-        AttemptOutcome::Abandoned(statement) => out.abandonment = Some(wire::signed_message_out(&statement)),
+        AttemptOutcome::Abandoned(statement) => out.abandonment = Some(wire::signed_message_to_proto(&statement)),
     }
     out
 }
 
 /// A peer's reports, without those that cannot be read.
-pub(super) fn reports_in(peer: &NodeName, response: v1::RecoverResponse) -> Reports {
+pub(super) fn reports_from_proto(peer: &NodeName, response: v1::RecoverResponse) -> Reports {
     let read = |a: v1::RecoveredAttempt| {
         let vote = VoteBody::from_bytes(&a.vote).ok().filter(|vote| vote.attempt.0 == a.attempt)?;
         let end = match a.abandonment {
-            Some(statement) => AttemptOutcome::Abandoned(wire::signed_message_in(statement)),
-            None => AttemptOutcome::Released { partial: a.partial, certificate: wire::certificate_in(a.certificate?) },
+            Some(statement) => AttemptOutcome::Abandoned(wire::signed_message_from_proto(statement)),
+            None => AttemptOutcome::Released {
+                partial: a.partial,
+                certificate: wire::certificate_from_proto(a.certificate?),
+            },
         };
         Some(AttemptReport { node: peer.clone(), vote, outcome: end })
     };

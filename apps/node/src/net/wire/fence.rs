@@ -2,47 +2,47 @@
 //!
 //! A startup record (`Start`) identifies one run of a node by its incarnation and the digest of its boot key.
 
-use super::{envelope_in, envelope_out, signed_message_in, signed_message_out};
+use super::{envelope_from_proto, envelope_to_proto, signed_message_from_proto, signed_message_to_proto};
 use tally_domain::restored::{STARTS_MAX, Start};
 use tally_domain::{Digest, Incarnation};
 use tally_proto::v1;
 use tally_signer::fence::{ConsistencyProof, SignedState};
 
 /// Converts a node's own signatures, which a peer stored and has sent back. The caller verifies them.
-pub fn signed_in(signed: v1::SignedByNode) -> SignedState {
+pub fn signed_from_proto(signed: v1::SignedByNode) -> SignedState {
     SignedState {
         checkpoint: signed.checkpoint,
-        entry: signed.leaf.map(signed_message_in),
-        boot_certs: signed.boot_certs.into_iter().filter_map(|cert| envelope_in(Some(cert)).ok()).collect(),
+        entry: signed.leaf.map(signed_message_from_proto),
+        boot_certs: signed.boot_certs.into_iter().filter_map(|cert| envelope_from_proto(Some(cert)).ok()).collect(),
     }
 }
 
 /// Converts a peer's signatures for sending back to it. `size` is the number of its audit log entries that this node
 /// has seen.
-pub fn signed_out(signed: &SignedState, size: u64) -> v1::SignedByNode {
+pub fn signed_to_proto(signed: &SignedState, size: u64) -> v1::SignedByNode {
     v1::SignedByNode {
         checkpoint: signed.checkpoint.clone(),
-        leaf: signed.entry.as_ref().map(signed_message_out),
-        boot_certs: signed.boot_certs.iter().map(envelope_out).collect(),
+        leaf: signed.entry.as_ref().map(signed_message_to_proto),
+        boot_certs: signed.boot_certs.iter().map(envelope_to_proto).collect(),
         size,
     }
 }
 
 /// A consistency proof of a log. Hashes of a wrong length are dropped, and the caller verifies the rest.
-pub fn proof_in(proof: &v1::LogProof) -> ConsistencyProof {
+pub fn proof_from_proto(proof: &v1::LogProof) -> ConsistencyProof {
     let hashes = proof.hashes.iter().filter_map(|hash| Digest::from_slice(hash)).collect();
     ConsistencyProof { from: proof.from, hashes }
 }
 
 /// Earlier starts that a node reports, at most [`STARTS_MAX`]; malformed ones are left out.
-pub fn starts_in(starts: &[v1::NodeStart]) -> Vec<Start> {
+pub fn starts_from_proto(starts: &[v1::NodeStart]) -> Vec<Start> {
     let start =
         |s: &v1::NodeStart| Some(Start { incarnation: Incarnation(s.incarnation), key: Digest::from_slice(&s.key)? });
     starts.iter().take(STARTS_MAX).filter_map(start).collect()
 }
 
 /// A node's starts on the wire.
-pub fn starts_out(starts: &[Start]) -> Vec<v1::NodeStart> {
+pub fn starts_to_proto(starts: &[Start]) -> Vec<v1::NodeStart> {
     let start = |s: &Start| v1::NodeStart { incarnation: s.incarnation.0, key: s.key.0.to_vec() };
     starts.iter().map(start).collect()
 }

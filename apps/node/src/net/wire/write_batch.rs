@@ -134,7 +134,7 @@ impl PreparedBatch {
             }
             _ => None,
         })?;
-        let writes = batch.writes.iter().map(write_out).collect::<Option<_>>()?;
+        let writes = batch.writes.iter().map(write_to_proto).collect::<Option<_>>()?;
         let (tenant, request) = (tenant.to_string(), request.0.to_vec());
         let prepared = Self { revision, tenant, request, writes, log_entries: batch.log_entries.clone() };
         // The tenant and request ID are sent once, so all writes must agree on them. The round trip also proves that no
@@ -154,11 +154,11 @@ impl PreparedBatch {
 
     fn writes(&self) -> Option<Vec<Write>> {
         let (tenant, request) = self.request()?;
-        self.writes.iter().map(|write| write_in(write, tenant.clone(), request)).collect()
+        self.writes.iter().map(|write| write_from_proto(write, tenant.clone(), request)).collect()
     }
 }
 
-fn write_out(write: &Write) -> Option<EncodedWrite> {
+fn write_to_proto(write: &Write) -> Option<EncodedWrite> {
     let no_time = &UnixMillis(0);
     let (at, name, kind) = match write {
         Write::ReserveId(ReserveId { intent_digest, client, key, action, at, .. }) => {
@@ -177,14 +177,18 @@ fn write_out(write: &Write) -> Option<EncodedWrite> {
         }
         Write::Vault(VaultWrite::PutTokens { domain, tokens, at }) => {
             let [token] = &tokens[..] else { return None };
-            (at, domain.name.as_str(), Kind::PutToken(Box::new(token_out(token))))
+            (at, domain.name.as_str(), Kind::PutToken(Box::new(token_to_proto(token))))
         }
         _ => return None,
     };
     Some(EncodedWrite { at: at.0, name: name.into(), kind: Some(kind) })
 }
 
-fn write_in(EncodedWrite { at, name, kind }: &EncodedWrite, tenant: Tenant, request: RequestId) -> Option<Write> {
+fn write_from_proto(
+    EncodedWrite { at, name, kind }: &EncodedWrite,
+    tenant: Tenant,
+    request: RequestId,
+) -> Option<Write> {
     let (at, key) = (UnixMillis(*at), || KeyName::parse(name).ok());
     let domain = |tenant| Some(TokenDomain { tenant, name: DomainName::parse(name).ok()? });
     Some(match kind.as_ref()? {
@@ -213,7 +217,7 @@ fn write_in(EncodedWrite { at, name, kind }: &EncodedWrite, tenant: Tenant, requ
     })
 }
 
-fn token_out(new: &NewToken) -> PutToken {
+fn token_to_proto(new: &NewToken) -> PutToken {
     let sealed = |sealed: &SealedCard| VersionedBytes {
         number: sealed.key.0,
         bytes: [&sealed.iv[..], &sealed.ciphertext].concat(),

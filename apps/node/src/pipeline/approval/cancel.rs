@@ -133,7 +133,7 @@ pub fn check_not_cancelled(ctx: &Pipeline, tenant: &Tenant, request: RequestId) 
 }
 
 fn announcement_of(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
-    v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_out(envelope)), ..Default::default() }
+    v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_to_proto(envelope)), ..Default::default() }
 }
 
 /// Verifies a cancellation. It must be signed by a client in the roster, for the client's own tenant and this cluster.
@@ -282,7 +282,7 @@ async fn collect_responses(
 async fn store_peer_result(ctx: &Arc<Pipeline>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
     let Ok(Some(row)) = ctx.store.pending_approval(&name.0, &name.1) else { return };
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
-    let done = v1::CompleteRequest { intent: Some(wire::envelope_out(&intent)), result, leaf: None };
+    let done = v1::CompleteRequest { intent: Some(wire::envelope_to_proto(&intent)), result, leaf: None };
     if let Err(refusal) = request::store_result(ctx, peer, done).await {
         tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result was not accepted");
     }

@@ -39,12 +39,12 @@ pub async fn announce_to_all(ctx: &Arc<Pipeline>, name: &RequestName) {
 
 /// Sends a result to other nodes in the background. Each verifies it independently.
 pub fn broadcast_result(ctx: &Arc<Pipeline>, to: Audience, verified: &VerifiedIntent, bytes: &[u8]) {
-    send_to_each(ctx, peers_in(ctx, to), &result_out(ctx, verified, bytes));
+    send_to_each(ctx, peers_in(ctx, to), &result_to_proto(ctx, verified, bytes));
 }
 
 /// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
 pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, verified: &VerifiedIntent, bytes: &[u8]) {
-    let (ctx, member, request) = (ctx.clone(), member.clone(), result_out(ctx, verified, bytes));
+    let (ctx, member, request) = (ctx.clone(), member.clone(), result_to_proto(ctx, verified, bytes));
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
     let task = tokio::spawn(async move {
@@ -65,8 +65,8 @@ fn peers_in(ctx: &Pipeline, audience: Audience) -> Vec<NodeName> {
     peers
 }
 
-fn result_out(ctx: &Pipeline, verified: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
-    let intent = Some(wire::envelope_out(verified.envelope()));
+fn result_to_proto(ctx: &Pipeline, verified: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
+    let intent = Some(wire::envelope_to_proto(verified.envelope()));
     v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: ctx.last_log_entry() }
 }
 
@@ -116,7 +116,7 @@ async fn announce_to(ctx: &Arc<Pipeline>, peer: &NodeName) {
 /// The client's signed intent for a request that is pending here.
 fn intent_of(ctx: &Pipeline, name: &RequestName) -> Option<v1::Envelope> {
     let row = pending_row(ctx, &name.0, name.1).ok()??;
-    Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_out(&intent))
+    Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_to_proto(&intent))
 }
 
 fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
@@ -130,9 +130,9 @@ fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::Announc
     rows.sort_by_key(|row| std::cmp::Reverse(row.verdict.number()));
     let envelopes = rows.iter().filter_map(|row| Envelope::decode(row.envelope.as_slice()).ok());
     Ok(Some(v1::AnnounceApprovalRequest {
-        intent: Some(wire::envelope_out(&intent)),
+        intent: Some(wire::envelope_to_proto(&intent)),
         owner: row.owner.to_string(),
-        said: envelopes.take(DECISIONS_MAX).map(|e| wire::envelope_out(&e)).collect(),
+        said: envelopes.take(DECISIONS_MAX).map(|e| wire::envelope_to_proto(&e)).collect(),
         cancelled: None,
     }))
 }
@@ -151,9 +151,9 @@ pub async fn on_announcement(
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "approval"));
     }
     if request.cancelled.is_some() {
-        return Ok((cancel::on_cancellation(ctx, &wire::envelope_in(request.cancelled)?).await?, None));
+        return Ok((cancel::on_cancellation(ctx, &wire::envelope_from_proto(request.cancelled)?).await?, None));
     }
-    let envelope = wire::envelope_in(request.intent)?;
+    let envelope = wire::envelope_from_proto(request.intent)?;
     let verified = request::content::verify_with_content(ctx, envelope, &Origin::Peer(from.clone())).await?;
     let intent = verified.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
@@ -182,7 +182,7 @@ pub async fn on_announcement(
     let ack = v1::AnnounceApprovalResponse::default();
     let Some(row) = pending_row(ctx, &name.0, name.1)? else { return Ok((ack, None)) };
     for envelope in request.said {
-        let envelope = wire::envelope_in(Some(envelope))?;
+        let envelope = wire::envelope_from_proto(Some(envelope))?;
         match accept_approval(ctx, &row, &envelope).await {
             Ok(is_new) => has_changed |= is_new,
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or

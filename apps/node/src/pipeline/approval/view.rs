@@ -30,7 +30,7 @@ async fn view_with(
     row: &PendingApprovalRow,
     approvals: &[ApprovalRow],
 ) -> Result<v1::PendingRequest, Refusal> {
-    offload_for_row(ctx, row, async { Ok(pending_out(ctx, row, &decode_row(ctx, row).await?, approvals)) }).await
+    offload_for_row(ctx, row, async { Ok(pending_to_proto(ctx, row, &decode_row(ctx, row).await?, approvals)) }).await
 }
 
 /// Lists the tenant's pending requests, without the summaries that approvers sign. Omits requests that this node cannot
@@ -95,7 +95,7 @@ pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequ
             expires_at_ms: row.expires_at.0,
             owner: row.owner.to_string(),
             state: state.into(),
-            said: approvals.iter().map(decision_out).collect(),
+            said: approvals.iter().map(decision_to_proto).collect(),
             ..v1::PendingRequest::default()
         }));
     }
@@ -113,7 +113,7 @@ pub async fn with_approvals(
 ) -> Result<v1::Request, Refusal> {
     let Some(id) = tally_domain::RequestId::from_slice(&request.request_id) else { return Ok(request) };
     let rows = stored_approvals(ctx, tenant, id)?;
-    request.said = rows.iter().map(decision_out).collect();
+    request.said = rows.iter().map(decision_to_proto).collect();
     if let Some(row) = super::pending_row(ctx, tenant, id)?
         && super::check_open(ctx, tenant, id, &rows).is_ok()
     {
@@ -157,7 +157,7 @@ pub fn with_pending_state(ctx: &Pipeline, mut request: v1::Request, tenant: &Ten
     Ok(request)
 }
 
-fn pending_out(
+fn pending_to_proto(
     ctx: &Pipeline,
     row: &PendingApprovalRow,
     decoded: &DecodedRequest,
@@ -198,7 +198,7 @@ fn pending_out(
         state: state.into(),
         reason,
         needs: needs.iter().map(need).collect(),
-        said: approvals.iter().filter(is_counted).map(decision_out).collect(),
+        said: approvals.iter().filter(is_counted).map(decision_to_proto).collect(),
         approvers: approvers.into_iter().map(|(name, keys)| approver(&name, &keys)).collect(),
         limit: blocker.limit,
         room_at_ms: blocker.available_at.map_or(0, |at| at.0),
@@ -219,7 +219,7 @@ fn quorum(quorum: &Quorum) -> v1::GroupQuorum {
     v1::GroupQuorum { group: quorum.group.clone(), persons: u32::try_from(quorum.needed).unwrap_or(u32::MAX) }
 }
 
-fn decision_out(row: &ApprovalRow) -> v1::PersonSaid {
+fn decision_to_proto(row: &ApprovalRow) -> v1::PersonSaid {
     let verdict = match row.verdict {
         Verdict::Approve => "approved",
         Verdict::Reject => "rejected",

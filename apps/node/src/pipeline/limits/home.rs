@@ -187,7 +187,7 @@ async fn collect_votes(
     home_facts: Option<FactsFromHome>,
 ) -> Result<VoteRound, Refusal> {
     let request = v1::VoteRequest {
-        told: home_facts.map(home_facts_out),
+        told: home_facts.map(home_facts_to_proto),
         ..limits::vote_request(ctx, verified.envelope(), approvals, reservation.body().to_bytes())
     };
     let bundle = ctx.bundle();
@@ -302,7 +302,7 @@ pub async fn vote(
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
     let conflicts = limits::conflicts_of(ctx, &work.claimant(), ranges)?;
     if !conflicts.is_empty() {
-        return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None });
+        return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None });
     }
     log_permit(ctx, verified, origin, &work, &summary).await?;
     approval::store_approvals(ctx, verified, work.approvals()).await?;
@@ -310,7 +310,7 @@ pub async fn vote(
     batch.writes.extend(limits::home_bucket_name_writes(ctx, &work));
     let batch = while_bundle_active(batch, reservation.body().bundle);
     commit(ctx, unless_rejected(unless_frozen(batch, &verified.intent().key), verified.intent())).await?;
-    let vote = Some(wire::signed_message_out(&vote));
+    let vote = Some(wire::signed_message_to_proto(&vote));
     Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: ctx.last_log_entry() })
 }
 
@@ -346,7 +346,7 @@ fn admit_wrapping(
 ) -> Result<(HomeWork, String), Refusal> {
     let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
     let (key, freezes) = ((&*entry.record, entry.state()), ctx.freezes.ledger());
-    let work = admit_wrap_as_voter(verified, key, &freezes, home_facts_in(home_facts)?, &ctx.bundle(), now())?;
+    let work = admit_wrap_as_voter(verified, key, &freezes, home_facts_from_proto(home_facts)?, &ctx.bundle(), now())?;
     Ok((work, describe(verified.intent()).unwrap_or_default()))
 }
 
@@ -360,12 +360,12 @@ fn admit_cards(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(HomeWork, S
     Ok((permit.into_work(), tokens::describe(verified.intent()).unwrap_or_default()))
 }
 
-fn home_facts_out(home_facts: FactsFromHome) -> v1::ToldByHome {
+fn home_facts_to_proto(home_facts: FactsFromHome) -> v1::ToldByHome {
     // At most 4,096 bytes are wrapped.
     v1::ToldByHome { bytes: u32::try_from(home_facts.bytes).unwrap_or(u32::MAX), kek_version: home_facts.version.0 }
 }
 
-fn home_facts_in(home_facts: Option<v1::ToldByHome>) -> Result<FactsFromHome, Refusal> {
+fn home_facts_from_proto(home_facts: Option<v1::ToldByHome>) -> Result<FactsFromHome, Refusal> {
     let home_facts =
         home_facts.filter(|t| t.kek_version != 0).ok_or(Refusal::new(Reason::Malformed).with("field", "told"))?;
     let bytes = usize::try_from(home_facts.bytes).unwrap_or(usize::MAX);

@@ -15,7 +15,7 @@ use tally_signer::result::SignResult;
 /// # Errors
 /// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.
 pub async fn full_result(ctx: &Pipeline, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
-    let response = wire::result_out(stored).map_err(|_| Reason::Tampered)?;
+    let response = wire::result_to_proto(stored).map_err(|_| Reason::Tampered)?;
     if response.format.is_empty() {
         return Ok(response);
     }

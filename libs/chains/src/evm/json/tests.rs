@@ -79,7 +79,7 @@ fn each_library_s_json_gives_the_same_transaction() {
             r#"{{"value":1000000000000000000,"chainId":1,"nonce":7,"gas":21000,"maxFeePerGas":20000000000,
             "maxPriorityFeePerGas":1000000000,"from":"{TO}","to":"{TO}","data":"0x"}}"#
         ),
-        // web3.js: what it signs by itself, with its own fields.
+        // web3.js: the format that it uses for local signing, with its extra fields.
         format!(
             r#"{{"from":"{TO}","to":"{TO}","value":"0xde0b6b3a7640000","data":"0x","chain":"mainnet","hardfork":"merge",
             "chainId":"0x1","networkId":"0x1","gas":"0x5208","gasLimit":"0x5208","nonce":"0x7","type":"0x2","accessList":[],
@@ -90,7 +90,7 @@ fn each_library_s_json_gives_the_same_transaction() {
             r#"{{"type":"0x2","chainId":"0x1","nonce":"0x7","gas":"0x5208","maxFeePerGas":"0x4a817c800",
             "maxPriorityFeePerGas":"0x3b9aca00","to":"{TO}","value":"0xde0b6b3a7640000","accessList":[],"input":"0x"}}"#
         ),
-        // Functions for `JSON.stringify` that people write, and names in Python's way.
+        // Custom BigInt replacers for `JSON.stringify`, and snake_case names.
         format!(
             r#"{{"chain_id":{{"$bigint":"1"}},"nonce":{{"__type":"bigint","value":"7"}},"gas_limit":21000,
             "max_fee_per_gas":20000000000,"max_priority_fee_per_gas":{{"_hex":"0x3b9aca00","_isBigNumber":true}},
@@ -283,7 +283,7 @@ fn contract_creation_requires_code() {
     for to in [Value::Null, "".into(), "0x".into()] {
         tx["to"] = to.clone();
         assert_eq!(read(tx.clone()).unwrap().fields.to, None);
-        assert_eq!(with("to", to), Err(missing(&["to"])), "coins that go nowhere");
+        assert_eq!(with("to", to), Err(missing(&["to"])), "a value without a recipient or code");
     }
 }
 

@@ -33,8 +33,8 @@ pub enum BadNodeAssignment {
     Name,
     /// The identity key is invalid.
     #[error(
-        "the identity is not `ed25519:` and 64 hex digits or `p256:` and 66 hex digits, or the digits are not a valid public key; copy the \
-         identity key from the node's enrolment file"
+        "the identity is not `ed25519:` and 64 hex digits or `p256:` and 66 hex digits, or the digits are not a \
+         valid public key; copy the identity key from the node's enrolment file"
     )]
     Identity,
     /// The TLS key hash is invalid.

@@ -110,11 +110,11 @@ impl LeaderHost for NodeHost {
     async fn request_reports(&self, peers: &[NodeName], verified: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
         let epoch = self.ctx.keys.get(&verified.intent().key).map_or(0, |entry| entry.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
-            let request = v1::RecoverRequest { intent: Some(wire::envelope_out(verified.envelope())), epoch };
+            let request = v1::RecoverRequest { intent: Some(wire::envelope_to_proto(verified.envelope())), epoch };
             let mut response =
                 self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
-            self.ctx.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));
-            Ok(messages::reports_in(peer, response))
+            self.ctx.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_from_proto));
+            Ok(messages::reports_from_proto(peer, response))
         }))
         .await
     }
@@ -126,7 +126,7 @@ impl LeaderHost for NodeHost {
         proposal: &Proposal,
     ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
-            let request = messages::proposal_out(&self.ctx, permit, proposal);
+            let request = messages::proposal_to_proto(&self.ctx, permit, proposal);
             let response =
                 self.ctx.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
             if response
@@ -135,7 +135,7 @@ impl LeaderHost for NodeHost {
             {
                 epochs::catch_up(&self.ctx.shares, vec![peer.clone()], &permit.subject().intent().key).await;
             }
-            messages::proposal_response_in(&self.ctx, peer, response?)
+            messages::proposal_response_from_proto(&self.ctx, peer, response?)
         }))
         .await
     }
