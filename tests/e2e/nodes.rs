@@ -99,7 +99,7 @@ async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_coun
     let mut impostor = machine.clone();
     impostor.tls_spki_sha256 = "ab".repeat(32);
     let wrong = renewal.with_nodes(4, &renewal.nodes_with(&impostor), &[]);
-    propose_until(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
+    propose_until(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted a change for").await;
     // One operator's consent alone does not make the node cast its vote.
     cluster.accept(0, &renewal, &wrong, &[]);
     assert_eq!(propose(&cluster.at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
@@ -181,7 +181,7 @@ async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_eac
     // Accepting a node's removal is not consent to its new TLS key.
     cluster.accept(1, &first, &both, &["--withdraw"]);
     (0..2).for_each(|i| cluster.accept(i, &first, &removal, &[]));
-    propose_until(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
+    propose_until(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted a change for").await;
     [&both, &removal].iter().for_each(|next| cluster.accept(1, &first, next, &[]));
     wait_active(&cluster, 0, &both).await;
     wait_active(&cluster, 1, &both).await;
