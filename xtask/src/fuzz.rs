@@ -14,14 +14,13 @@ const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-covera
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing";
 
-/// Longest input that is tried: most decoders reject more than 64 KiB, and long inputs slow the fuzzer down.
+/// The maximum input size. It is half of the 64 KiB that most decoders accept, because long inputs slow the fuzzer down.
 const LENGTH_MAX: u32 = 32 * 1024;
 
 /// The time after which one input counts as a hang.
 const TIMEOUT_S: u32 = 20;
 
-/// Fuzzes one target, or all in sequence, for `time` each. Corpora and failing inputs are stored in the target
-/// directory.
+/// Runs one fuzz target, or all in sequence, for `time` each. Corpora and failing inputs are stored under `fuzz/` in Cargo's build directory.
 pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<()> {
     let host = host()?;
     let fuzz_dir = target_dir(root).join("fuzz");
@@ -62,7 +61,7 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
     Ok(())
 }
 
-/// The machine that this runs on, as cargo names it.
+/// Returns this machine's target triple, such as `x86_64-unknown-linux-gnu`.
 fn host() -> anyhow::Result<String> {
     let output = Command::new("rustc").arg("-vV").output().context("cannot start rustc")?;
     let text = String::from_utf8_lossy(&output.stdout);

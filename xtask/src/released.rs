@@ -1,7 +1,7 @@
 //! The programs of the last release, built from the repository's own history, for tests that run them alongside the
 //! current code.
 //!
-//! They are built with the Cargo profile and features of `cargo xtask ci`, in the same target directory, so the
+//! They are built with the Cargo profile and features of `cargo xtask ci`, in the same Cargo build directory, so the
 //! dependencies are reused.
 
 use std::fs;
@@ -67,7 +67,7 @@ fn build_programs(root: &Path, commit: &str, programs_dir: &Path) -> anyhow::Res
     check_out(root, commit, &tree)?;
     copy_profiles(root, &tree)?;
     let debug_dir = target.join("debug");
-    // Today's programs have the same names. They are moved aside, and moved back whether or not the build succeeds.
+    // The current programs have the same names. They are moved aside, and moved back whether or not the build succeeds.
     let stash_dir = programs_dir.join("today");
     fs::create_dir_all(&stash_dir)?;
     move_programs(&debug_dir, &stash_dir)?;

@@ -32,7 +32,7 @@ const LIMIT: &str = "\n[[limit]]\nid = \"bench\"\nkey = \"hot\"\ncount = 50000\n
 /// A figure to read from the output of `tally bench`.
 #[derive(Clone, Copy)]
 enum Figure {
-    /// The median latency less that of a bare call: the time inside the cluster.
+    /// The median latency minus that of a health check call: the time inside the cluster.
     LatencyAboveBaseline,
     /// The number at this JSON pointer, with its name.
     JsonValue(&'static str, &'static str),
@@ -66,7 +66,7 @@ const ROWS: [Row; 8] = [
     ("500 ECDSA after a rest, 16 callers", BURST, &[RATE]),
 ];
 
-/// Builds both, and measures.
+/// Builds the last release and the current code, and benchmarks a cluster of each.
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let (release, today) = released::optimised(root)?;
     let folder = tempfile::tempdir()?;
@@ -183,7 +183,7 @@ impl Cluster {
         Ok(result)
     }
 
-    /// Of each key at each node, how many presignatures are ready and how many are wanted.
+    /// Returns, for each key at each node, the key name, the number of ready presignatures and the pool's target size.
     fn pools(&self) -> anyhow::Result<Vec<(String, f64, f64)>> {
         let status = self.call(&self.caller, "node status")?;
         let nodes = status.get("nodes").and_then(Value::as_array).context("the status has no nodes")?;
@@ -208,7 +208,7 @@ impl Cluster {
         }
     }
 
-    /// Uses up what the rest has put into the pools of `hot`, with the same callers as will be measured.
+    /// Uses up the presignatures of `hot` that accumulated during the idle period, with the same callers as will be measured.
     fn empty_pools(&self, arguments: &str) -> anyhow::Result<()> {
         let ready =
             || anyhow::Ok(self.pools()?.iter().filter(|(key, ..)| key == "hot").map(|pool| pool.1).sum::<f64>());

@@ -14,8 +14,7 @@ use tally_cli_support::{crosscheck, evm_tx, input};
 use tally_client::{Client, ClientError, Exit, RequestParams, Signed, SignedIntent};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
-/// Maximum number of transactions in a batch. A slow key needs half an hour to sign that many. A fast key finishes
-/// before the intents expire.
+/// Maximum number of transactions in a batch. Depending on the key's signing rate, that many take up to half an hour. Intents that expire in the meantime are refused.
 const BATCH_MAX: usize = 10_000;
 
 /// Maximum file size: 4 KiB of JSON per transaction. Most need a tenth of that.
@@ -317,7 +316,7 @@ fn ranges(numbers: impl Iterator<Item = usize>) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for number in numbers {
         match ranges.last_mut() {
-            // Blank lines are not in the input, so they also end a range.
+            // `numbers` omits the file's blank lines, so a blank line also ends a range.
             Some((_, last)) if *last + 1 == number => *last = number,
             _ => ranges.push((number, number)),
         }

@@ -44,7 +44,7 @@ pub fn backups_of_kind(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Resu
     Ok(names.filter_map(|file| backup_dir.read(&file).ok()).filter(move |backup| backup.label.kind == kind))
 }
 
-/// For each public key, the latest record that has a file of this kind.
+/// Returns, for each public key, the key record with the highest epoch among the backup files of this kind.
 pub fn latest_records(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Result<BTreeMap<Vec<u8>, KeyRecord>> {
     let mut records: Vec<_> =
         backups_of_kind(backup_dir, kind)?.filter_map(|backup| share::record(&backup).ok()).collect();

@@ -221,7 +221,7 @@ pub fn looks_truncated(text: &str) -> bool {
 }
 
 /// Returns whether a number with a valid check digit could still be truncated. If several digits are lost, the check
-/// passes by chance one time in ten. If only the last digit is changed, the check never passes.
+/// passes by chance one time in ten. A 16-digit number loses only its last digit, and the Luhn check always detects a change to one digit.
 pub fn may_be_truncated(pan: &Pan) -> bool {
     usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(looks_truncated)
 }

@@ -311,7 +311,7 @@ async fn stream_file(
             |row: &Row<GivenToken>| matches!(&row.outcome, Err(refusal) if refusal.reason == Reason::SubjectNotKept);
         if from == 0 && counts.tokens + counts.rejected == 0 && results.iter().any(is_subject_refused) {
             // Reset the files. They hold no results yet, and a rerun with `--ignore-column` has a different import ID.
-            // Such a domain returns the same token for a card that is sent again.
+            // Resending is safe: a domain that stores no subjects returns the same card token for the same card.
             out.set_len(0).and_then(|()| rejects.set_len(0))?;
             return Err(domain::subjects_unsupported_error(&survey.parser).into());
         }

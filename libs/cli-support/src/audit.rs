@@ -172,7 +172,7 @@ pub fn verify(
         Ok(_) => Vec::new(),
         Err(findings) => findings,
     };
-    // A log that cannot be read is not missing.
+    // An unreadable log already has a finding, so do not also report it as missing.
     let found = findings.iter().filter(|f| f.problem != Problem::LogMissing || !unreadable.contains(&f.node));
     Ok(Err(damaged.into_iter().chain(found.map(ToString::to_string)).collect()))
 }

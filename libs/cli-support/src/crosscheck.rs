@@ -132,7 +132,7 @@ fn verify_each(
     jobs.iter().zip(&signatures).try_for_each(|(job, entry)| verify(&job.to_sign, entry))
 }
 
-/// Verifies with libsecp256k1, which must recover this compressed key.
+/// Verifies an ECDSA signature: the public key that libsecp256k1 recovers from it must equal the compressed `key`.
 fn ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
     let ToSign::Digest(digest) = to_sign else { bail!("the key's scheme cannot sign this type of content") };
     let signer = recover(digest.0, &entry.signature, entry.recovery_id)?;

@@ -29,7 +29,7 @@ pub fn create(path: &Path, bytes: impl AsRef<[u8]>, mode: Mode) -> anyhow::Resul
     written.and_then(|_| sync_parent_dir(path)).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Writes a file that holds no secret. An existing file keeps its mode and owner, and a symlink is preserved.
+/// Creates or replaces a file. A new file is readable by everyone. An existing file keeps its mode and owner, and a symlink is preserved.
 pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let Ok(real) = path.canonicalize() else { return create(path, bytes, Mode::Public) };
     let write = || {

@@ -8,7 +8,7 @@ use super::tree::SourceFile;
 
 /// The recommended maximum of lines in a file, tests included.
 const FILE_RECOMMENDED: usize = 400;
-/// A file with more lines than this has more than one subject.
+/// A file with more lines than this covers too many topics, and must be split.
 const FILE_LIMIT: usize = 600;
 /// The recommended maximum of lines in a function: one screen.
 const FUNCTION_RECOMMENDED: usize = 70;

@@ -1,5 +1,4 @@
-//! Works out which nodes can sign with each key, by combining the status of all responding nodes. Each node is the
-//! authority on its own state. Two nodes can sign together only if each accepts the other.
+//! Works out which nodes can sign with each key, by combining the status of all responding nodes. A node's report on its own share overrides its peers' reports. Two nodes can sign together only if each accepts the other.
 //!
 //! A holder is a node that should have a share of the key, and `t` is the key's threshold. A node reports a holder as
 //! `barred` if it does not sign with it, for example because the holder is unreachable (`away`), fenced or banned. A

@@ -197,7 +197,7 @@ impl Enrol {
 
 fn admin(text: &str) -> Result<(String, VerifyingKey), String> {
     let (name, given) = text.split_once('=').ok_or("write NAME=FILE.pub, or NAME= and the public key")?;
-    // Require the `.pub` extension. Half of all Ed25519 private keys also parse as public keys, and would be published.
+    // Require the `.pub` extension. Half of all Ed25519 private keys also parse as public keys, so a private key file that was passed by mistake could end up in the roster.
     let key = if keyfile::is_public(given.as_ref()) {
         input::text(given.as_ref()).map_err(|e| e.to_string())?
     } else {

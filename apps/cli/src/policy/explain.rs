@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(all.iter().min_by_key(|o| rank(o)).unwrap().state, "completed");
     }
 
-    /// Nodes that have not been notified yet still lead the request. A final state at one node is final for all.
+    /// Nodes that have not received the rejection or cancellation still report an earlier state. A final state at one node is final for all.
     #[test]
     fn rejection_or_cancellation_at_any_node_is_final() {
         let explanations = |node: &str, state: &str, reason: Reason| {

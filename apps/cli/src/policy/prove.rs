@@ -132,7 +132,7 @@ fn set<'a>(rules: impl Iterator<Item = &'a Rule>) -> anyhow::Result<PolicySet> {
 }
 
 fn policy(rule: &Rule) -> anyhow::Result<Policy> {
-    // A name that none of the policies of `IMPOSSIBLE` has.
+    // A name that none of the built-in rules against impossible requests has.
     let id = PolicyId::new(format!("rule {}", rule.id));
     Policy::from_json(Some(id), rule.ast.clone()).context("cannot load a rule from its Cedar JSON form")
 }

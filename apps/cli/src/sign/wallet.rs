@@ -143,7 +143,7 @@ fn blockhash_note(file: &Path) -> String {
     }
 }
 
-/// Returns the parts of a result that other programs consume, under the names that they use.
+/// Returns the parts of a result that wallets and scripts consume, each with its JSON member name.
 fn parts(kind: WalletKind, signed: &Signed) -> Vec<(&'static str, String)> {
     let payload = BASE64_STANDARD.encode(&signed.signed_payload);
     let mut parts = match kind {

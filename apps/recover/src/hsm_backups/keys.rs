@@ -128,8 +128,7 @@ impl DomainKeys {
         Ok(Self { name, data_keys, index_keys: index_keys.collect() })
     }
 
-    /// Whether a row has a card number that can be decrypted here. Returns `None` if it should decrypt and verify but
-    /// does not.
+    /// Returns `Some(true)` if the card number decrypts and matches its fingerprints, and `None` if it does not. Returns `Some(false)` if it cannot be checked: the record has no ciphertext, its data key is unavailable, or its IV has 16 bytes.
     fn decrypts(&self, card: &CardImage) -> Option<bool> {
         let (Some(number), Some(iv), Some(sealed)) = (card.data_key, &card.iv, &card.sealed) else {
             return Some(false);

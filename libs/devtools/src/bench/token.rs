@@ -182,7 +182,7 @@ fn start_index() -> anyhow::Result<u64> {
     Ok(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs().wrapping_mul(1_000_003))
 }
 
-/// Returns the n-th synthetic PAN. The numbers span many issuers, so that they do not trigger the enumeration guard.
+/// Returns the n-th synthetic PAN. The numbers span many issuers, so that they do not trigger the node's guard against guessing card numbers.
 fn synthetic_pan(n: u64) -> SecretBytes {
     let mixed = n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let body = format!("4{:014}", mixed % 100_000_000_000_000);

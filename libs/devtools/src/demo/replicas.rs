@@ -13,7 +13,7 @@ use tally_cli_support::disk::{self, Mode};
 use tally_client::{Client, RequestParams};
 use tally_domain::KeyName;
 
-/// Longest wait for an owner, on a busy machine.
+/// Timeout for a replica to become the owner. It allows for a busy machine.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

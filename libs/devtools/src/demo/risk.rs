@@ -1,4 +1,4 @@
-//! Demo step: a risk engine's score decides a request, and a webhook receives the events.
+//! Demo step: a risk provider's score decides a request, and a webhook receives the events.
 
 use super::approve::expect_refusal;
 use super::receiver::Receiver;

@@ -41,7 +41,7 @@ pub fn enable_telemetry(dir: &Path, collector: &Collector) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Waits until the traces have the calls with the card. A node that is killed does not send its last spans.
+/// Waits until the collector has the span of the `Tokenize` call. Call this before killing a node, because a node that is killed does not send its last spans.
 pub async fn wait_for_traces(collector: &Collector) -> anyhow::Result<()> {
     let waiting = async {
         while !contains_text(&collector.bytes()?, TOKENIZE_SPAN) {

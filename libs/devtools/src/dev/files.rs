@@ -95,12 +95,12 @@ name = "sol-devnet"
 network = "solana-devnet"
 "#;
 
-/// The risk engine: its name, its model, and where its key is below the cluster's directory.
+/// The risk provider: its name, its model, and where its key is below the cluster's directory.
 pub const RISK: &str = "risk";
 pub const RISK_MODEL: &str = "demo-1";
 pub const RISK_KEY: &str = "risk.key";
 
-/// `sources.toml`, with the risk engine's public key.
+/// `sources.toml`, with the risk provider's public key.
 pub fn risk_providers(key: &str) -> String {
     format!(
         "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
