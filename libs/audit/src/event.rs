@@ -302,8 +302,7 @@ pub struct LoggedSignature {
     pub path: DerivationPath,
     /// ECDSA: r and s, 64 bytes, low s, no recovery id. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
     pub signature: Vec<u8>,
-    /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. Of a key in an HSM, whatever its
-    /// scheme: SubjectPublicKeyInfo, which is longer than either.
+    /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. For an HSM key of any scheme, it is the SubjectPublicKeyInfo, which is longer than either.
     pub public_key: Vec<u8>,
     /// ECDSA and RSA: the 32-byte digest. Ed25519: the message.
     pub to_sign: Vec<u8>,

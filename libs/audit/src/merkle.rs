@@ -249,8 +249,7 @@ pub fn verify_inclusion(
     if last == 0 && hash == *root { Ok(()) } else { Err(BadProof) }
 }
 
-/// Checks that the tree of `old_root` is a prefix of the tree of `new_root` (RFC 9162 section 2.1.4.2). From the empty
-/// tree to any other nothing needs proof: the RFC leaves that case open, and here it takes the empty proof.
+/// Checks that the tree of `old_root` is a prefix of the tree of `new_root` (RFC 9162 section 2.1.4.2). The RFC does not cover an empty old tree. This function requires an empty proof for it.
 ///
 /// # Errors
 /// [`BadProof`].

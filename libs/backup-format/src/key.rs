@@ -128,7 +128,7 @@ impl RecoveryKey {
         self.lock.as_ref().map(|lock| lock.needed)
     }
 
-    /// Encrypts a key to this one.
+    /// Encrypts a symmetric key with this RSA public key.
     ///
     /// # Errors
     /// [`RecoveryError::Library`] when it does not fit under the modulus.
@@ -196,7 +196,7 @@ impl Decryptor for PrivateKey {
     }
 }
 
-/// The start of an id: enough to tell keys apart on paper and in names of files.
+/// Returns the first four bytes of a recovery key's ID, which identify the key on paper and in file names.
 pub(crate) fn short_id(Digest([a, b, c, d, ..]): Digest) -> u32 {
     u32::from_be_bytes([a, b, c, d])
 }

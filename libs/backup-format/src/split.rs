@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 /// The maximum number of custodians per key, which is more than fit in one room for a ceremony.
 pub const RECOVERY_SHARES_MAX: u8 = 16;
 
-/// First byte of a lock.
+/// The format version, which is the first byte of an encoded [`LockedKey`].
 const VERSION: u8 = 1;
 
 /// The maximum size of the encrypted private half. RSA-8192 needs under 5 KB. The bound ensures that a parsed key fits

@@ -21,7 +21,7 @@ pub enum RotatedKey {
 /// A change to a domain: the content of an intent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DomainChange {
-    /// Replace a key, and bring everything under the new one.
+    /// Replace a key, and migrate all data that depends on it to the new key.
     Rotate(RotatedKey),
     /// Replace all keys and destroy the old ones. Deleted card numbers are then unreadable in old copies too.
     Shred,

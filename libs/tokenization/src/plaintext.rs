@@ -125,7 +125,7 @@ impl Run {
         self.has_other_than_zero |= digit != 0;
     }
 
-    /// Dots and the like divide other numbers too, such as IP addresses, but seldom into fours.
+    /// Dots, underscores and tabs continue a run only after exactly four digits, so that IP addresses do not match.
     fn continues_after(&self, separator: char) -> bool {
         self.group == GROUP_DIGITS || (self.group > 0 && is_space_or_dash(separator))
     }

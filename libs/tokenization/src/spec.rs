@@ -171,7 +171,7 @@ impl DomainSpec {
             }
         }
         for brand in &self.brands {
-            // If a brand issues several lengths, the longest must fit. Shorter cards are refused one by one.
+            // If a brand issues several lengths, the longest must fit. A card number that is too short for the format is refused when it is tokenized.
             let fits = self.format.fits(*brand::lengths(*brand).end());
             fits.map_err(|format| BadSpec::Format { brand: *brand, format })?;
         }

@@ -35,7 +35,7 @@ pub struct TokensUsed {
     pub rows: u32,
     /// How many of them were refused.
     pub refused: u32,
-    /// [`card_tokens_digest`] the card tokens that a stream has created.
+    /// The [`card_tokens_digest`] of the card tokens that a stream has created.
     pub created_digest: Option<Digest>,
 }
 

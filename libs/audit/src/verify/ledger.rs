@@ -37,7 +37,7 @@ pub(super) enum Fact {
     Vote { voter: Machine, body: Rc<VoteBody> },
     /// Every node of the signer set S voted.
     Certificate { body: Rc<VoteBody> },
-    /// A partial signature went out.
+    /// A node sent its partial signature.
     Release { by: Machine, body: Rc<VoteBody>, partial: Digest },
     /// A node promised never to send its partial signature for an attempt.
     Abandonment { by: Machine, request: Request, attempt: Attempt },
@@ -49,7 +49,7 @@ pub(super) enum Fact {
     Name { voter: Machine, record: Rc<HsmKeyRecord> },
     /// An HSM key whose name a majority has certified.
     HsmKey { record: Rc<HsmKeyRecord> },
-    /// A KEK was used; with its first version according to the log.
+    /// A KEK was used. `first` identifies the KEK's first version, as this log records it.
     KekUse { kek: KeyName, first: FirstVersion },
 }
 
@@ -328,7 +328,7 @@ impl Ledger {
         position: &EntryPosition,
     ) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), position.clone()));
-        // A wrong path is a finding of its own.
+        // Derivation paths are not compared, because another check reports a wrong path.
         let same = |(a, b): (&LoggedSignature, &LoggedSignature)| {
             (&a.signature, &a.to_sign, &a.public_key) == (&b.signature, &b.to_sign, &b.public_key)
         };

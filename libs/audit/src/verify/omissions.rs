@@ -175,7 +175,7 @@ impl<'a> OmissionCheck<'a> {
                 continue;
             };
             for signer in &missing_signers {
-                // A log that lacks the vote too has its finding already.
+                // If the log also lacks the vote, that omission has already been reported.
                 if self.own_logs.get(signer).is_some_and(|own_log| own_log.votes.contains(&key)) {
                     self.classify(signer, key.clone(), &evidence, Omitted::Release);
                 }

@@ -131,7 +131,7 @@ fn child(record: &KeyRecord, path: &DerivationPath) -> Option<[u8; 33]> {
     Some(key.to_bytes())
 }
 
-/// BIP-341 from the internal key: its x, with the tweak added to the point that has an even y.
+/// Returns the x-only Taproot output key (BIP-341): the internal key, taken with an even y, plus the tweak.
 fn output_key(internal: &[u8; 33], merkle_root: Option<Digest>) -> Option<Vec<u8>> {
     let (_, x) = internal.split_first()?;
     let tag = Sha256::digest("TapTweak");

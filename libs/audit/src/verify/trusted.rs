@@ -27,7 +27,7 @@ pub trait BundleRules {
     fn attestations(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String>;
 }
 
-/// Roster, and bundles where there are any.
+/// The roster that the auditor trusts, and optionally the policy bundles.
 #[derive(Clone, Copy)]
 pub struct TrustedInputs<'a> {
     pub(super) roster: &'a Roster,

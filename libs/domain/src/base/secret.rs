@@ -8,8 +8,7 @@ pub fn is_managed_credential(mode: u32, owner: u32) -> bool {
     mode & 0o7777 == 0o440 && owner == 0
 }
 
-/// A share, PIN or other secret as bytes. Reading one is always spelt [`SecretBytes::expose`], so it can be searched
-/// for.
+/// A share, PIN or other secret as bytes. Only [`SecretBytes::expose`] reads it, so every use is easy to find.
 pub struct SecretBytes(Zeroizing<Vec<u8>>);
 
 impl SecretBytes {

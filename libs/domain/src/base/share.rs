@@ -34,7 +34,7 @@ impl ShareState {
         Self::ALL.into_iter().find(|state| state.as_str() == name)
     }
 
-    /// Whether the node cannot sign with it, unless somebody restores what was lost.
+    /// Whether the share is unusable for signing until it is restored, repaired or refreshed.
     pub fn is_lost(self) -> bool {
         self != Self::Opens
     }

@@ -45,7 +45,7 @@ pub struct BundleVote {
     pub previous: Digest,
     /// The bundle.
     pub bundle: BundleName,
-    /// Nodes that the voter's operator has declared gone. The quorum is computed without them ([`quorum_without`]).
+    /// Nodes that the voter's operator has declared permanently unavailable. The quorum is computed without them ([`quorum_without`]).
     pub excluded: BTreeSet<NodeName>,
 }
 
@@ -190,7 +190,7 @@ impl BundleCertificate {
     }
 }
 
-/// Whether these voters can activate a bundle. Any two such sets share an honest node that remembers its one vote.
+/// Whether these voters can activate a bundle. Any two quorums share an honest node, which votes for only one successor of a bundle.
 pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
     Quorum::for_roster(roster).reached(voters)
 }

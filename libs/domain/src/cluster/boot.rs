@@ -135,7 +135,7 @@ impl SignedMessage {
         Self { signed: Some(boot_key.seal(payload_type, body)), boot_cert: Some(boot_cert.clone()) }
     }
 
-    /// Verifies both signatures, and returns the boot certificate and the message's bytes.
+    /// Verifies the signatures of the boot certificate and of the message. Returns the boot certificate and the message's bytes.
     ///
     /// # Errors
     /// [`BadSignedMessage`].

@@ -205,7 +205,7 @@ pub enum BadReservation {
     #[error("a velocity limit reservation must have 1 to 8 ranges of budget, in ascending order and not adjacent")]
     Ranges,
     /// A range extends beyond the bucket's budget.
-    #[error("a reserved range extends beyond the limit bucket's budget")]
+    #[error("the velocity limit reservation is invalid: a reserved range extends beyond the limit bucket's budget")]
     Outside,
     /// The ranges do not add up to the charged amount.
     #[error("the reserved ranges of budget do not add up to the amount charged to the velocity limit")]

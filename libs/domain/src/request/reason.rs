@@ -107,7 +107,7 @@ reasons! {
     /// Not protobuf, not canonical, unknown fields, or a field out of its range.
     Malformed = "MALFORMED", InvalidArgument, "The request is not canonically encoded, or has an unknown or invalid \
          field. Build it with the SDK or from the .proto files.";
-    /// Larger than the limit.
+    /// /// The request exceeds a size limit.
     Oversized = "OVERSIZED", InvalidArgument, "The request exceeds a size limit. Send a smaller request.";
     /// The intent names detached content that this node does not have.
     ContentMissing = "CONTENT_MISSING", FailedPrecondition, "This node does not have the content that the intent \
@@ -394,9 +394,9 @@ reasons! {
          state sync with its peers. Use another node. `tally node status` shows which peers it is waiting for.";
     /// This node is a witness.
     NotASigner = "NOT_A_SIGNER", Unavailable, "This node is a witness, which votes but holds no key shares. Send the request to a signer.";
-    /// Fewer than t signers.
+    /// /// Fewer signers are reachable and able to sign than the key's threshold requires.
     Signers = "SIGNERS", Unavailable, "Fewer signers than the key's threshold are reachable. Bring nodes back and retry with the same request ID.";
-    /// Fewer voters than a limit needs.
+    /// /// Fewer nodes are available than the quorum that must vote to reserve a velocity limit's budget.
     Voters = "VOTERS", Unavailable, "A velocity limit applies, and fewer nodes than its quorum are available to \
          reserve the budget. Bring nodes back and retry with the same request ID.";
     /// Too few nodes are reachable for an operation on a key, a freeze or the policy.

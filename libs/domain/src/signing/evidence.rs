@@ -26,7 +26,7 @@ pub enum Contradiction {
         /// Number of the attempt.
         attempt: Attempt,
     },
-    /// Two claimants reserved the same unit of a limit bucket within one window.
+    /// Two claimants reserved the same unit of a limit bucket within one horizon.
     Bucket {
         /// The limit bucket.
         bucket: BucketId,

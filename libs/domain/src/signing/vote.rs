@@ -1,5 +1,5 @@
 //! Votes and quorum certificates. A certificate holds the votes of the whole signer set S and, if a limit applies, of a
-//! quorum of all voters. A node never votes twice in one attempt, and stores its vote before sending it.
+//! quorum of all voters. A signer never votes twice in one attempt, and stores its vote before sending it.
 
 mod home;
 
@@ -118,7 +118,7 @@ impl VoteBody {
         })
     }
 
-    /// The owner of the vote's reservations.
+    /// The holder of the vote's reservations.
     pub fn claimant(&self) -> Claimant {
         let request = Claimant::of_intent(&self.tenant, self.request_id, &self.intent_digest);
         Claimant { exclusion_key: self.exclusion_key.unwrap_or(request.exclusion_key), ..request }

@@ -61,7 +61,7 @@ pub struct RequestRow {
 }
 
 impl RequestRow {
-    /// Whether another intent of this client may reuse the request ID. This is allowed only if the request was rejected
+    /// Whether another intent of this client may reuse the request ID. This is allowed only if the request was refused
     /// because its validity period was too long. That is not a decision on the content, and the client signs again with
     /// a shorter period.
     pub fn is_reusable_by(&self, client: &ClientId) -> bool {

@@ -315,7 +315,7 @@ pub enum VaultConflict {
     #[error("the token domain is not deleted")]
     NotDeleted,
     /// The new card tokens that conflict, with their positions.
-    #[error("{} of the new card tokens cannot be stored", .0.len())]
+    #[error("{} of the new card tokens conflict with the token domain's state, so none was stored", .0.len())]
     Tokens(Vec<(usize, TokenConflict)>),
     /// The token's state does not allow the write.
     #[error(transparent)]

@@ -30,7 +30,7 @@ pub struct WriteBatch {
 /// One write with the condition under which it is allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Write {
-    /// Permanently reserves (tenant, request ID) for one intent digest.
+    /// Reserves (tenant, request ID) for one intent digest. Only [`Write::FreeId`] and the exception below undo this.
     ///
     /// Repeating the write with the same digest reopens a failed request, unless it is completed, rejected by an
     /// approver or cancelled by its client.
@@ -77,7 +77,7 @@ pub enum Write {
     ReserveBudget {
         /// Tenant of the request. After this write, [`Write::FreeId`] no longer frees the request ID.
         tenant: Tenant,
-        /// The owner of the reservations.
+        /// The holder of the reservations.
         claimant: Claimant,
         /// The reservations.
         reservations: Reservations,
@@ -217,7 +217,7 @@ pub enum Write {
     /// This node is about to check a peer's messages in a session (S-3.16). If this record is still there at the next
     /// start, the node went down during the check.
     CheckPending {
-        /// Names the record. This node chooses it, so that no peer can make another session remove the record.
+        /// The ID of this record. It is chosen locally, so that no peer can make another session remove the record.
         session: Digest,
         /// The name of the threshold key.
         key: KeyName,

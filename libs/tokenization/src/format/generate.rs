@@ -28,7 +28,7 @@ const DOMAIN_CHARS: u32 = 4;
 /// Characters that hold 128 bits.
 const BODY_CHARS: u32 = 26;
 
-/// Check characters. Of a thousand mistyped tokens, one gets through to the vault.
+/// The number of checksum characters. They detect all but about one in a thousand mistyped card tokens.
 const CHECK_CHARS: u32 = 2;
 
 /// Why no token was drawn.

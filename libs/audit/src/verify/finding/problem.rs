@@ -94,15 +94,15 @@ pub enum Problem {
         request: RequestId,
     },
     /// A permitted intent fails verification.
-    #[error("a permitted intent fails verification: {0}")]
+    #[error("the log records that the node permitted a request whose signed intent fails verification: {0}")]
     Intent(#[from] BadIntent),
-    /// Permitted although the client is not known.
+    /// The node permitted a request from a client that is not in the roster.
     #[error("a permitted intent is from {client}, who is not in the roster")]
     UnknownClient {
         /// The client that it names.
         client: ClientId,
     },
-    /// Permitted although the client may not act for the tenant.
+    /// The node permitted a request for a tenant that the client may not act for.
     #[error("a permitted intent of {client} is for a tenant that it may not act for")]
     OtherTenant {
         /// The client.

@@ -54,8 +54,7 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
     }
     match completion.signatures.as_slice() {
         signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
-        // Which children sign follows from the transaction, which only nodes decode. The votes are for these very
-        // digests.
+        // The transaction determines which child keys sign, and the audit does not decode it. Only the path prefix is checked here. The signed digests are compared with the votes separately.
         signatures if intent.wallet_format().is_some_and(|format| !format.is_message()) => {
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }

@@ -43,8 +43,7 @@ impl RestoreHistory {
         !by.is_empty() && 2 * (by.len() + 1) > nodes
     }
 
-    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If
-    /// that peer knew no start by its key, returns the last start within the entries that the peer had seen.
+    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If the acceptance lists no starts, returns the last start within the entries that the peer had seen.
     fn restart(&self, accepted: &Acceptance) -> Option<&Boot> {
         if accepted.starts.is_empty() {
             return self.boots.iter().rfind(|boot| boot.entry_index < accepted.entries_seen);

@@ -33,7 +33,7 @@ impl VetoSpec {
         Ok(Self { bundle })
     }
 
-    /// The key name for such an intent.
+    /// Returns the placeholder key name that a veto's intent carries.
     pub fn intent_key() -> Option<KeyName> {
         KeyName::parse(POLICY).ok()
     }

@@ -49,7 +49,7 @@ pub(super) fn may_be_same(a: &str, b: &str) -> bool {
         (Some(a), Some(b)) => a.may_match(&b),
         (Some(domestic), None) => domestic.may_have_iban(b),
         (None, Some(domestic)) => domestic.may_have_iban(a),
-        // The letters name the bank, and that name may change; sort code and number stay.
+        // Ignore the four-letter bank code of a British or Irish IBAN, which can change for the same account.
         (None, None) => is_by_sort_code(a.get(..2)) && a.get(..2) == b.get(..2) && a.get(8..) == b.get(8..),
     }
 }
@@ -135,7 +135,7 @@ impl<'a> DomesticAccount<'a> {
             _ if self.is_giro() => {}
             Some((code, member)) => {
                 let mut banks = clearing::account_prefixes(code, member);
-                // `83279` and nine digits may be `8327` and ten.
+                // A leading digit may be Swedbank's check digit (the 9 of `8327-9`) or part of the account number.
                 banks.extend(clearing::swedbank_digit(member).filter(|_| *code == "SESBA").map(String::from));
                 without_bank_prefix.extend(banks.iter().filter_map(|bank| digits.strip_prefix(bank.as_str())));
             }

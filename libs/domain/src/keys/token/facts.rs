@@ -12,7 +12,7 @@ pub struct TokenFacts<'a> {
     pub action: Action,
     /// The purpose that the client names; may be empty.
     pub purpose: &'a str,
-    /// How much of card numbers the call shows: `full`, `masked`, `bin-last4`, or nothing.
+    /// How much of each card number the call reveals: `full`, `masked` or `bin-last4`. Empty if it reveals none.
     pub form: &'a str,
     /// Maximum number of rows in the call.
     pub rows: u32,

@@ -1,4 +1,4 @@
-//! Claimants: the owners of reservations. Reservations of one claimant never conflict, because they cover the same
+//! Claimants: the holders of reservations. Reservations of one claimant never conflict, because they cover the same
 //! one-time event.
 //!
 //! For example, an EVM transaction and its replacement with a higher fee have the same account nonce. At most one can
@@ -7,7 +7,7 @@
 use crate::base::digest::{Digest, TaggedHash};
 use crate::base::ids::{RequestId, Tenant};
 
-/// The owner of a reservation.
+/// The holder of a reservation: one request, or several of which only one can take effect.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Claimant {
     /// Identifies the one-time event that the reservation covers. This is either a request with its intent, or an

@@ -28,7 +28,7 @@ pub fn checkpoint(tables: &dyn Tables, size: u64) -> Edits<'static> {
     advance(tables.checkpoint_size()?.is_none_or(|last| last <= size))
 }
 
-/// The count never expires, because a peer keeps what it has learned. Only the switch to new shares resets it.
+/// The count never expires, because a peer retains any secret bits that were leaked to it. Only the switch to new shares resets it.
 pub fn interrupted(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Edits<'static> {
     let times = tables.interrupted_check(key, peer)?.map_or(1, |last| last.times.saturating_add(1));
     Ok(vec![Edit::CountInterrupted(InterruptedCheck { key: key.clone(), peer: peer.clone(), times, last_at: at })])

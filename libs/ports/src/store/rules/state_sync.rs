@@ -1,4 +1,4 @@
-//! State sync rules. A new machine makes no commitment until enough peers have sent it theirs. After that, it makes no
+//! State sync rules. A new machine makes no commitment until enough peers have sent their state. After that, it makes no
 //! commitment that contradicts the synced state.
 //!
 //! A "commitment" here is a write that binds the node, such as a vote, a reservation or the assignment of a key name.
