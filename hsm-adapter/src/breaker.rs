@@ -1,5 +1,4 @@
-//! An HSM's circuit breaker. It stops calls to an HSM that keeps failing, and decides when to probe it again. The code
-//! is pure: the time is an argument.
+//! An HSM's circuit breaker. It stops calls to an HSM that keeps failing, and decides when to probe it again. It reads no clock: callers pass the current time.
 
 use std::time::{Duration, Instant};
 use tally_domain::backoff::{ExponentialBackoff, with_jitter};

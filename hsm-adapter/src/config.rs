@@ -49,7 +49,7 @@ pub enum Mode {
 /// An HSM's role in its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// The node's only HSM. Its KEKs are generated in it and never leave it.
+    /// The node's only HSM. Its KEKs are generated in it, and leave it only as encrypted backups.
     Only,
     /// The first of two HSMs. It generates all keys, and its KEKs can be copied to the standby.
     Primary,

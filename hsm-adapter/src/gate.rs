@@ -1,5 +1,5 @@
 //! A module's locks, which decide which operations may run in it concurrently. Every wait has a deadline, because a
-//! call into a module may never return. A hung worker loses its locks.
+//! call into a module may never return. A hung worker loses its `ObjectLock`, but keeps its `ModuleGuard`.
 //!
 //! A module is an HSM vendor's PKCS#11 library. The gate has two locks. Every operation holds a `ModuleGuard`, so that
 //! the module is reinitialized only when no other operation is in it. An `ObjectLock` is a read-write lock on the HSM's
@@ -94,7 +94,7 @@ impl Gate {
         Some(ObjectLock { gate: self, worker, is_exclusive: true })
     }
 
-    /// Releases a hung worker's locks, so that others can continue. The worker still counts as inside the module. The
+    /// Releases a hung worker's object locks, so that others can continue. The worker still counts as inside the module. The
     /// outcome of its operation is unknown and is never returned.
     pub fn abandon(&self, worker: WorkerId) {
         let mut state = self.state.lock();

@@ -225,7 +225,7 @@ impl Health {
         }
     }
 
-    /// Returns the check that is due now, if any. `timeout` is its timeout.
+    /// Returns the health check that is due now, if any. If it is a probe of an open breaker, no other probe starts until it ends or `timeout` passes.
     pub fn due_check(&self, timeout: Duration) -> Option<Check> {
         let now = Instant::now();
         let mut state = self.state.lock();

@@ -1,5 +1,5 @@
 //! The keys that a node stores in its HSM: their templates, their lookup, and the check of their attributes (S-4.4).
-//! Callers hold the module's lock for changing objects.
+//! Callers must hold the exclusive object lock (see `gate`).
 //!
 //! A vault key is a token domain's key in the HSM. It is either an index key, which computes fingerprints (HMACs of
 //! card numbers), or a KEK-W, which wraps data keys with AES-KW.
@@ -91,7 +91,7 @@ impl Key {
         })
     }
 
-    /// All attributes of the private or secret object. Each key has one job, and nothing is left to a module's default.
+    /// All attributes of the private or secret object. Each key has a single purpose, and does not rely on the PKCS#11 module's defaults.
     pub fn attributes(self) -> Vec<Attribute> {
         self.attributes_with(HsmScheme::Ed25519)
     }

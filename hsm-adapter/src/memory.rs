@@ -24,7 +24,7 @@ pub fn lock_all() -> bool {
     locked
 }
 
-/// Whether all memory is locked. If so, no single page may be unlocked: freed memory is used again.
+/// Whether all memory is locked. If so, callers must not unlock a page that they free, because the allocator may reuse it for another secret.
 pub fn is_locked() -> bool {
     LOCKED.load(Ordering::Relaxed)
 }

@@ -69,7 +69,7 @@ pub trait Partner {
 /// Generates any missing identity keys in the two HSMs, and a transfer key if neither has one. Returns the primary's
 /// public identity key, which is the node's identity. Blocks.
 ///
-/// The standby's identity key signs no messages. It serves only for the liveness checks that every HSM gets.
+/// The standby's identity key never signs for the node. It signs only the test message of the HSM's health check.
 ///
 /// # Errors
 /// [`HsmError`]; [`HsmError::Configuration`] if both are the same HSM, or they belong to different pairs.

@@ -1,5 +1,5 @@
 //! PIN sources (S-4.5): a private file, an open descriptor or a systemd credential. The PIN never comes from an
-//! argument or an environment variable, which other processes on the machine may see.
+//! argument or an environment variable, which other processes on the machine may see. A file also counts as private if root owns it and its mode is 0440, which is how systemd and Kubernetes provide secrets (`is_managed_credential`).
 
 use crate::fault::config_error;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ const PIN_MAX_BYTES: usize = 256;
 /// The first descriptor that is not standard input, output or error.
 const DESCRIPTOR_MIN: u32 = 3;
 
-/// Where systemd keeps the credentials of a service.
+/// The environment variable that names the directory of a systemd service's credentials.
 const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 
 /// Modes of a file that only its owner can read.
@@ -30,9 +30,9 @@ const CREDENTIAL: [u32; 3] = [0o400, 0o600, 0o440];
 /// Where a PIN comes from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PinSource {
-    /// A file that only its owner can read.
+    /// A private file: see [`read_pin_file`].
     File(PathBuf),
-    /// A descriptor that the parent process has left open. It can be read once.
+    /// A descriptor that the parent process has left open. It can be read only once, unless it refers to a regular file.
     Descriptor(u32),
     /// A named credential, from `LoadCredential=` or `LoadCredentialEncrypted=` in the systemd unit.
     Credential(String),
@@ -70,10 +70,10 @@ impl PinSource {
     }
 }
 
-/// Reads a PIN out of a file that only its owner can read.
+/// Reads a PIN from a private file. Its mode must be 0400 or 0600, or else 0440 with root as its owner.
 ///
 /// # Errors
-/// [`HsmError::Configuration`] when the file's mode is not 0400 or 0600, or it is not exactly one line.
+/// [`HsmError::Configuration`] when the file cannot be read, is not private, or is not exactly one line.
 pub fn read_pin_file(path: &Path) -> Result<SecretBytes, HsmError> {
     let source = format!("the PIN file `{}`", path.display());
     read_private_line(path, &source, &PRIVATE)

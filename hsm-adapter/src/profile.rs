@@ -87,8 +87,7 @@ pub struct Profile {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
-    /// The number of the mechanism that implements RFC 5649, if known. It is not probed, because `cryptoki` has no name
-    /// for the standard mechanism.
+    /// The number of the mechanism that implements RFC 5649, if known. `tally hsm doctor` determines it. It is not probed when a node connects.
     pub kwp_mechanism: Option<u64>,
     /// Whether finalizing and reinitializing the module recovers a lost HSM.
     pub restart: bool,

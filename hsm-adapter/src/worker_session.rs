@@ -32,7 +32,7 @@ use tally_domain::SecretBytes;
 use tally_domain::dsse::VerifyingKey;
 use tally_ports::hsm::HsmError;
 
-/// Test message, signed to check that the HSM works and has the identity key. No envelope has this prefix.
+/// Test message, signed to check that the HSM works and has the identity key. No other message that the node signs has this prefix.
 const PROBE: &[u8] = b"tally/v1/identity-probe";
 
 /// Maximum number of retries on a new session. All sessions may be lost together, and lost again while they are being
@@ -208,7 +208,7 @@ impl WorkerSession {
         self.sign(&public, PROBE).map(|_| public)
     }
 
-    /// Health check (the canary): fails unless the HSM can sign with the identity key. The label and serial number
+    /// Health check: fails unless the HSM can sign with the identity key. The label and serial number
     /// prove nothing, because a re-initialised HSM keeps them.
     pub fn probe(&self) -> Result<(), Fault> {
         match self.shared.identity.get() {

@@ -21,7 +21,7 @@ use tally_ports::hsm::{
 
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 
-/// A recovery key in AWS-LC.
+/// A recovery key held in software, by the AWS-LC library.
 struct Recovery {
     modulus: Vec<u8>,
     private: OaepPrivateDecryptingKey,
@@ -123,7 +123,7 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
     assert_no_extractable_keys(&first);
     assert_no_extractable_keys(&second);
     drop(new);
-    // Without backups configured, an imported key is still rejected as foreign.
+    // Without backups configured, an imported key is rejected, because this HSM did not generate it.
     let refused = Pkcs11Hsm::connect(second.config()).map(drop);
     assert!(
         matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("[recovery]")),

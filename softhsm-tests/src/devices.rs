@@ -130,7 +130,7 @@ fn sealing(n: u8) -> SealingKeyId {
     SealingKeyId([0x80 | n; 16])
 }
 
-/// From a few bytes to an ECDSA share of five nodes.
+/// A dummy share. Its size grows with `n`, from 32 bytes to that of an ECDSA share in a five-node cluster.
 fn share(n: u8) -> SecretBytes {
     SecretBytes::new(vec![n; 32 + usize::from(n) * 40_000])
 }

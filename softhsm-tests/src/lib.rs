@@ -1,16 +1,19 @@
-//! One suite for `hsmd`, run against each kind of PKCS#11 module ([`Kind`]):
-//! - the adapter's normal behaviour and its refusals: [`conformance`], [`resident`], [`keks`], [`vaults`], [`pair`],
-//!   [`pair_vaults`], [`backups`];
-//! - the module's own computations and enforcement: [`vectors`], [`mod@wycheproof`], [`attributes`];
-//! - calls that fail, hang, lose their reply or return wrong data: [`matrix`], [`signing_faults`], [`pair_faults`];
-//! - an HSM that disappears, is re-initialised or gets another PIN: [`outages`], [`others`];
+//! The HSM adapter's test suite, run against each kind of PKCS#11 module ([`Kind`]):
+//! - logins, identity keys and sealing keys: [`conformance`];
+//! - signing keys that are stored whole in the HSM: [`resident`];
+//! - KEKs ([`keks`]), keys of token domains ([`vaults`]), and key backups ([`backups`]);
+//! - a primary HSM with a standby: [`pair`], [`pair_vaults`];
+//! - the module's own algorithms ([`vectors`], [`mod@wycheproof`]) and enforcement of key attributes ([`attributes`]);
+//! - each fault (error, hang, lost reply, wrong data) in each call: [`matrix`], [`signing_faults`], [`pair_faults`];
+//! - an HSM that hangs, disappears or is re-initialised: [`outages`];
+//! - keys and PINs that other processes change: [`others`];
 //! - two vendors' modules in one process: [`both`];
 //! - emulations of Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`].
 //!
 //! To add a module, implement [`Kind`] and add a file in `tests/` with `tally_softhsm_tests::suite!(TheKind);`.
 //!
-//! Every test runs in its own process, because a module's configuration, login and memory are per process. The suite
-//! touches only the HSMs that it creates.
+//! Every test runs in its own process, because a module's configuration, login and memory are per process. [`process::alone`] starts that process. The suite
+//! touches only the HSMs that it creates. In test names, a prefix such as `s_4_2` refers to a requirement in docs/internals/requirements.md, and a foreign ciphertext is one that another key encrypted.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -51,8 +51,7 @@ const CALLS_WITH_OUTPUT: [&str; 7] =
 /// Calls that are made again while an operation is under way: their second reply can be lost too.
 const REPEATED_CALLS: [&str; 5] = ["C_Sign", "C_Encrypt", "C_Decrypt", "C_FindObjects", "C_GetAttributeValue"];
 
-/// A return code of each class, and some that do not belong: session, login, device, memory, general, failed, input,
-/// refused, handle, stuck operation, not initialized, a vendor's.
+/// The return codes to inject, in this order: invalid session, not logged in, device error, device removed, device out of memory, general error, function failed, invalid ciphertext, AEAD decryption failed, invalid mechanism, invalid key handle, operation already active, not initialized, and a vendor-defined code.
 const CODES: [&str; 14] = [
     "0xb3",
     "0x101",
@@ -144,7 +143,7 @@ fn seal_params(kek: KekId) -> SealParams {
     SealParams { kek, aad: b"aad".to_vec() }
 }
 
-/// The faults of a call.
+/// The fault rules to test for one PKCS#11 function.
 pub fn faults_of(call: &str, slot: u64) -> Vec<String> {
     let mut all: Vec<String> = CODES.iter().map(|code| format!("rv={code} count=1")).collect();
     // Persistent faults, which open the circuit breaker or exhaust the retries.

@@ -137,7 +137,7 @@ struct ConnectedHsm<'a> {
 }
 
 impl ConnectedHsm<'_> {
-    /// Opens a new session for each check, because a check may leave an operation stuck in its session.
+    /// Opens the session for one check. Sessions are not reused, because a check may leave an operation stuck in its session.
     fn target(&self) -> Result<Target<'_>, Fault> {
         (self.emit)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;

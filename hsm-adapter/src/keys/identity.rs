@@ -1,5 +1,5 @@
 //! A node's identity key. It is Ed25519, or ECDSA on P-256 if the HSM lacks Ed25519, as in the FIPS modes of Thales
-//! Luna 7 and AWS CloudHSM. Callers hold the module's lock for changing objects, except when signing.
+//! Luna 7 and AWS CloudHSM. Callers must hold the exclusive object lock (see `gate`), except when signing.
 
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key, signing_keys};

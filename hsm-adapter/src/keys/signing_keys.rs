@@ -1,5 +1,4 @@
-//! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers hold
-//! the module's lock for changing objects.
+//! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers must hold the exclusive object lock (see `gate`), except when signing.
 
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::keys::Key;

@@ -1,4 +1,4 @@
-//! AES-256-GCM in the HSM. A blob under a sealing key is `2 (1) || IV (12) || ciphertext || tag (16)`.
+//! AES-256-GCM in the HSM. In the layouts below, the first byte identifies the format, and the numbers in parentheses are lengths in bytes. A blob under a sealing key is `2 (1) || IV (12) || ciphertext || tag (16)`.
 //!
 //! A blob under a KEK is `3 (1) || KEK id (16) || IV (12) || ciphertext || tag (16)`. In both, the encrypted data is
 //! `digest (32) || plaintext`.

@@ -298,7 +298,7 @@ impl WorkerSession {
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),
             Err(e) if e.class == FaultClass::Input => Ok(None),
-            // Either the data or the HSM is faulty, as with any blob. If the key works for other data, it is this data
+            // Either the row or the HSM is faulty. If the key works for test data and the row fails again, the row is corrupt
             // (S-4.2).
             Err(e) if e.class == FaultClass::DataOrDevice => {
                 self.seal_row(session, handle, PROBE, PROBE)?;

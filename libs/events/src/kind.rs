@@ -71,7 +71,7 @@ kinds! {
     KeyRetired = "key.retired";
     /// A key is to be destroyed.
     KeyDestroyed = "key.destroyed";
-    /// This node has erased its part of a key.
+    /// This node has erased the key material that it held for a key.
     KeyErased = "key.erased";
     /// A version of a KEK is made or changed.
     KekChanged = "kek.changed";

@@ -46,7 +46,7 @@ pub fn line(event: &Value) -> String {
     format!("{} {}", text(event, "/time"), parts.collect::<Vec<_>>().join("; "))
 }
 
-/// The body for an incoming webhook of Slack. `text` is what a phone shows, and the only field that Slack would format.
+/// The body for an incoming webhook of Slack. The top-level `text` field appears in push notifications. Slack interprets markup only in that field, so it holds only the fixed title.
 pub fn slack(event: &Value, details: bool) -> Value {
     let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let all = escaped(&lines(event, details).join("\n"));

@@ -159,7 +159,7 @@ impl<L: Log> Reader<L> {
         }
         let context = self.cache.context(&mut self.log, at, request)?;
         let mut all = Vec::new();
-        // A successful KEK or card call has its own opt-in event, and produces no request events.
+        // A permitted use of a KEK or of card tokens produces no request events. It is reported as `kek.used` or `domain.used`, to sinks that select those types.
         if !(context.is_bulk && kind == Some(Kind::Permitted)) {
             all.extend(context.is_first_decided_at(at).then(|| context.draft(Kind::Submitted).slot(SUBMITTED_SLOT)));
             let draft = kind.map(|kind| context.draft(kind).slot(VERDICT_SLOT).instance(instance).with(data));

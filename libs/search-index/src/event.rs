@@ -32,7 +32,7 @@ impl IndexEvent {
             .unwrap_or_default()
     }
 
-    /// Returns the `actor` and `detail` columns, which histories and reports display.
+    /// Returns the values of the `who` and `detail` columns, which histories and reports display.
     pub(crate) fn actor_and_detail(&self) -> (String, String) {
         let (actor, detail) = match self.kind {
             Kind::Rejected => return (self.display("person"), self.reason.clone()),

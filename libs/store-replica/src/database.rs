@@ -20,8 +20,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// The timeout for a connection or a small statement. Both fit within a lease, so one hung server does not cost the
-/// lease.
+/// The timeout for a connection or a small statement. Two such timeouts are shorter than the owner's lease, so the owner can try another server before its lease expires.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Longest wait for one of several hosts to accept.

@@ -74,7 +74,7 @@ pub enum ReplicaError {
          see docs/operate/replicas.md"
     )]
     Damaged { what: String },
-    #[error("table {table} is not the same after the move to the other database; the store stays where it was")]
+    #[error("the store was not moved: table {table} differs between the SQLite file and its copy in PostgreSQL; the store stays where it was, so leave the node's configuration as it was before the move")]
     TableMismatch { table: String },
     #[error("this replica is no longer the owner: {0}")]
     LeaseLost(LeaseLoss),

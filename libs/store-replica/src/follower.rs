@@ -32,7 +32,7 @@ pub struct Follower {
     truncated_at: Instant,
 }
 
-/// The outcome of one round, which is one call of [`Follower::poll`].
+/// The outcome of one call of [`Follower::poll`].
 pub enum PollOutcome {
     /// Another replica is the owner, or none is.
     Follows(FollowerState),
@@ -40,12 +40,12 @@ pub enum PollOutcome {
     Owns(Ownership),
 }
 
-/// A follower's state after a round.
+/// A follower's state after a poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowerState {
-    /// Its copy lacks entries, so the next round should start immediately.
+    /// Its copy lacks entries, so the next poll should start immediately.
     Behind(Option<LeaseHolder>),
-    /// Its copy has all that was written before this round.
+    /// Its copy has every entry that was written before this poll.
     CaughtUp(LeaseHolder),
     /// Nobody is the owner just now.
     Vacant,
@@ -106,8 +106,7 @@ impl Follower {
             self.reported_at = Some(Instant::now());
         }
         if self.truncated_at.elapsed() >= WAL_TRUNCATE_INTERVAL {
-            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next
-            // round.
+            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next poll.
             let _in_use = replica.store.purge_wal();
             self.truncated_at = Instant::now();
         }

@@ -35,7 +35,7 @@ pub enum LeaseLoss {
     /// The database has failed over to a copy that lacks commits.
     #[error("the database has lost committed journal entries")]
     CommitsLost,
-    /// The lease has run out. Another replica may have it, and callers must find that one.
+    /// The lease has run out. Another replica may now be the owner, and requests must go to that replica.
     #[error("its lease expired because it has not written to the database for too long")]
     Expired,
     /// This replica released the lease.
@@ -251,7 +251,7 @@ impl Appender {
 
     fn try_once(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<bool, ReplicaError> {
         let (session, term) = (&mut self.session, self.state.term);
-        // If the append adds nothing, an earlier try may have.
+        // If the append adds nothing, an earlier attempt may already have written the entry. The renewal succeeds only if the journal ends at `head`.
         if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed))?
             || lease::renew(session, term, Some(head.seq))?
         {

@@ -1,7 +1,7 @@
 //! Requests that are pending approval, and the approvers' signed verdicts.
 //!
 //! The rules are the checks in `tally_ports::store::rules`, which decide whether a write is allowed. They are unrelated
-//! to policy rules. The table `waiting` holds the pending requests. In the table `approval`, verdict 2 is a rejection.
+//! to policy rules. The table `waiting` holds the pending requests. Its `owner` column names a node, not a replica. In the table `approval`, verdict 2 is a rejection.
 
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};

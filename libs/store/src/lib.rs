@@ -6,7 +6,7 @@
 //! belongs to another program.
 //!
 //! It does not encrypt or verify its input: callers encrypt shares and verify signatures. It reads no clock and needs
-//! no async runtime. One dedicated thread writes, another runs checkpoints, and reads run on the caller's thread.
+//! no async runtime. One dedicated thread writes, another checkpoints SQLite's write-ahead log, and reads run on the caller's thread.
 //!
 //! On a full disk, the batches that do not fit fail and the store continues. A failed fsync stops all writing until the
 //! file is reopened. The kernel may have dropped the pages, so a later successful fsync would prove nothing.

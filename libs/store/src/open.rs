@@ -18,7 +18,7 @@ use tally_ports::store::StoreError;
 /// First SQLite without the WAL-reset bug, which could lose committed data when two connections write and checkpoint.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
-/// How long a connection waits for another's lock. They contend only during recovery and checkpoints, which take
+/// How long a connection waits for another's lock. They contend only during recovery and checkpoints of the write-ahead log, which take
 /// milliseconds.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 

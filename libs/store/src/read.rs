@@ -91,7 +91,7 @@ pub fn old_frontier(c: &Connection, size: u64) -> Result<Option<Vec<u8>>, StoreE
     first(c, sql, [size, size], |row| column(row, 0))
 }
 
-/// The index of the first audit log entry that holds a detached content.
+/// The index of the first audit log entry that holds this content, which was sent separately from its intent.
 pub fn content_entry(c: &Connection, id: &ContentId) -> Result<Option<u64>, StoreError> {
     first(c, "SELECT first_leaf FROM content WHERE id = ?1", [id.0.0], |row| number(row, 0))
 }
@@ -115,7 +115,7 @@ pub fn log_entries(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>
     dense.collect()
 }
 
-/// Last checkpoint.
+/// The latest signed checkpoint of the audit log.
 pub fn checkpoint(c: &Connection) -> Result<Option<CheckpointRow>, StoreError> {
     first(c, "SELECT size, note, frontier FROM checkpoint", [], |row| {
         Ok(CheckpointRow { size: number(row, 0)?, note: column(row, 1)?, frontier: column(row, 2)? })

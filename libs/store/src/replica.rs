@@ -72,7 +72,7 @@ pub trait Journal: Send {
 /// A database file's replication status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicationStatus {
-    /// It has no log yet.
+    /// It is not a replica's copy, and its audit log is empty.
     Empty,
     /// It is a standalone store.
     Standalone,

@@ -149,7 +149,7 @@ impl Vault for SqliteStore {
     }
 
     fn purge_wal(&self) -> Result<(), StoreError> {
-        // The checkpoint would block all writes while it waits for the copy, and then fail.
+        // While a snapshot of the file is being taken, a checkpoint of the write-ahead log would block all writes and then fail.
         if self.copy_lock.is_locked() {
             return Err(StoreError::Unavailable { detail: "the file is being copied; try again".into() });
         }

@@ -1,7 +1,7 @@
 //! Envelope encryption for shares that are too large for one HSM call. The HSM encrypts a fresh data key, and this
 //! process encrypts the share under that key.
 //!
-//! The format is `4 (1) || length (2) || encrypted data key || ciphertext || tag (16)`.
+//! With lengths in bytes, and 4 as the format byte, the layout is `4 (1) || length (2) || encrypted data key || ciphertext || tag (16)`.
 //!
 //! The data key decrypts only this share, which passes through this process anyway. Destroying the sealing key makes
 //! both unrecoverable.

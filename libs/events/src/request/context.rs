@@ -53,7 +53,7 @@ pub(super) struct RequestContext {
     request: Request,
     /// Index of the first log entry that holds the intent.
     intent_entry: Option<u64>,
-    /// Whether the request is a KEK or card call.
+    /// Whether the request wraps or unwraps with a KEK, or uses card tokens.
     pub(super) is_bulk: bool,
     data: Arc<Map<String, Value>>,
 }

@@ -45,7 +45,7 @@ pub fn record_write(c: &Connection, write: &Write) -> Result<(), StoreError> {
 
 fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     match write {
-        // A use changes a row only if uses are counted, and then records the change itself.
+        // Using a card token changes its row only if its uses are limited. That code then calls `token_changed` itself.
         VaultWrite::PutDomain(_) | VaultWrite::Use { .. } | VaultWrite::Backup(_) => Ok(()),
         VaultWrite::KeyDestroyed(KeyToDestroy::Kek(kek)) => delete_copy(c, kek.object.0),
         VaultWrite::KeyDestroyed(KeyToDestroy::Index(id)) => delete_copy(c, id.0),
@@ -217,7 +217,7 @@ fn backfill(c: &Connection, domain: i64, from: u8, mut after: String) -> Result<
     run(c, cursor, params![domain, None::<u8>, ""]).map(|_| ())
 }
 
-/// Drops outdated pages from the lowest on, until a page's worth of rows has moved. A rotation leaves many empty ones.
+/// Moves the remaining rows of outdated pages to the last page, and deletes those pages, oldest first. Stops once `PAGE_ROWS` rows have moved. One call may delete many pages, because a key rotation leaves many empty.
 fn compact_outdated(c: &Connection, domain: i64) -> Result<(), StoreError> {
     let sql = "SELECT page FROM backup_page WHERE domain = ?1 AND outdated = 1 ORDER BY page LIMIT ?2";
     let mut moved = 0;

@@ -25,7 +25,7 @@ const TOKEN: &str = "SELECT t.token, t.state, t.data_key, t.iv, t.sealed, t.bran
                      FROM token t JOIN token_domain d ON d.id = t.domain LEFT JOIN token_subject s ON s.id = t.subject
                      WHERE d.tenant = ?1 AND d.name = ?2 AND d.state <> 3";
 
-/// Names the index of the table's `UNIQUE`, because SQLite would take the primary key and walk the whole domain. A
+/// The query forces the index of the `UNIQUE` constraint on `fingerprint`. SQLite would otherwise use the primary key and scan the whole token domain. A
 /// statement that cannot use the named index does not prepare.
 const TOKENS_OF_CARD: &str =
     "SELECT f.token FROM token_domain d JOIN fingerprint f INDEXED BY sqlite_autoindex_fingerprint_2 ON f.domain = d.id
