@@ -17,7 +17,7 @@ from cluster import Cluster, cpu_ms, free_port, running, wait_for
 from table import RUNS, header, medians, row
 
 # The backlog for a sink to catch up on. Each denied request gives two events.
-DENIED_REQUESTS = 10_000
+BATCHES, DENIED_PER_BATCH = 3, 10_000
 
 
 def serve_connection(connection: socket.socket) -> None:
@@ -83,11 +83,13 @@ class Sinks:
 
     def catch_up(self, name: str, settings: str) -> tuple[float, float]:
         """Sends the first node's whole log to a new sink. Returns the number of events, and the events per second."""
-        start = time.monotonic()
+        total = f'tally_sink_events_total{{sink="{name}"}}'
         self.use(name, settings, "beginning", first_node_only=True)
+        wait_for("the first event", lambda: self.metric(total))
+        start, before = time.monotonic(), self.metric(total)
         wait_for("the sink", lambda: self.metric(f'tally_sink_behind_leaves{{sink="{name}"}}') == 0)
-        events = self.metric(f'tally_sink_events_total{{sink="{name}"}}')
-        return events, events / (time.monotonic() - start)
+        events = self.metric(total)
+        return events, (events - before) / (time.monotonic() - start)
 
 
 def run(stack: ExitStack, programs: Path) -> None:
@@ -105,7 +107,8 @@ def run(stack: ExitStack, programs: Path) -> None:
     percents = medians([sinks.cpu_percent(*kind) for kind in kinds.items()] for _ in range(RUNS))
     sinks.use("none", "", "")
     denied = json.dumps(json.loads((cluster.folder / "examples/usdc-5000.json").read_text())) + "\n"
-    cluster.run("batch hot -", denied * DENIED_REQUESTS)
+    for _ in range(BATCHES):
+        cluster.run("batch hot -", denied * DENIED_PER_BATCH)
     header("Events", "sink", "share of the nodes' CPU time, %", "events in the backlog", "events per second")
     for (name, settings), percent in zip(kinds.items(), percents, strict=True):
         row(name, percent, *sinks.catch_up(f"{name}-backlog", settings))

@@ -28,8 +28,8 @@ SIGNING = {
 }
 LIMITED = {"Ed25519, 1 caller": f"sign fast {ONE}", "Ed25519, 16 callers": f"sign fast {MANY}"}
 HSM = {
-    "P-256 signature, 1 caller": f"sign jwt {ONE}",
-    "P-256 signature, 16 callers": f"sign jwt {MANY}",
+    "P-256 signature, 1 caller": f"sign jwt --message-bytes 40 {ONE}",
+    "P-256 signature, 16 callers": f"sign jwt --message-bytes 40 {MANY}",
     "wrap 32 bytes, 16 callers": f"wrap vault {MANY}",
 }
 LARGE = {
