@@ -1,7 +1,7 @@
 //! Several signatures in one session. Each has its own presignature, and one hash (the binding) identifies all the
 //! presignatures in order. One message carries all partial signatures, so a signer sends all of them or none.
 //!
-//! A batch of one is byte-identical to a single signature, with the same session ID, messages, binding and partial
+//! A batch of one is byte-identical to an unbatched signature, with the same session ID, messages, binding and partial
 //! signature.
 
 mod offline;

@@ -1,5 +1,5 @@
 //! The message-independent part of a signature: phases 1 to 3 of DKLs23 with the digest left at zero, or FROST's round
-//! of nonce commitments. All checks of DKLs23 happen here; what follows cannot lead to a ban.
+//! of nonce commitments. All checks of DKLs23 happen here, so its online round cannot lead to a ban.
 
 pub(crate) mod dkls;
 pub(crate) mod frost;

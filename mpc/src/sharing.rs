@@ -29,7 +29,7 @@ pub(crate) fn read_point<C: Suite>(bytes: &[u8]) -> Option<Element<C>> {
     VerifyingShare::<C>::deserialize(bytes).ok().map(|point| point.to_element())
 }
 
-/// Encodes a point; the identity has no encoding.
+/// Encodes a point. Returns `None` for the identity point, which the library refuses to serialise.
 pub(crate) fn point_bytes<C: Suite>(point: Element<C>) -> Option<Vec<u8>> {
     VerifyingShare::<C>::new(point).serialize().ok()
 }

@@ -1,7 +1,7 @@
 //! Request admission, which every node performs independently. It checks the signature, validity period and key,
 //! decodes the content, computes the digest and evaluates the policy. The cheapest checks come first.
 //!
-//! Nothing that the leader or another node says is an input here, except the client's signed bytes.
+//! Nothing that the leader or another node says is an input here, except the bytes that clients and approvers signed.
 
 pub use crate::denial::NO_RULE;
 pub use crate::intent::{VerifiedIntent, check_sign_times, verify_intent};

@@ -115,7 +115,7 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// The permitted request.
+    /// The decoded signing request that was permitted.
     pub fn subject(&self) -> &SignRequest {
         &self.subject
     }

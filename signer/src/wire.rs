@@ -20,7 +20,7 @@ pub(crate) enum Message {
     Partial(Vec<u8>),
     /// The sender has aborted with this error code.
     Abort(String),
-    /// Encoded votes of voters outside S, which the leader has asked.
+    /// Encoded votes of nodes outside the signer set, which the leader has collected and now forwards.
     Votes(Vec<Vec<u8>>),
     /// Begins a session that makes presignatures: the sender's commitment to its seed for each, and `about` as in a
     /// hello.

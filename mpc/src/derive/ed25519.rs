@@ -46,7 +46,7 @@ pub(super) fn child(
         let (left, next) = hmac_step(&chain, &key, *step)?;
         tweak += Scalar::<Ed25519>::from_bytes_mod_order(left);
         let point = root.to_element() + Ed25519Group::generator() * tweak;
-        // The identity has no encoding.
+        // The library refuses to serialise the identity point, which is not a valid key.
         key = Ed25519Group::serialize(&point).map_err(|_| Fault::caller(Misuse::NoSuchChild))?.to_vec();
         chain = next;
     }

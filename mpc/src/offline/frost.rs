@@ -53,7 +53,7 @@ pub(crate) fn start<C: Suite, R: CryptoRng + ?Sized>(
 ) -> Result<(Commitments<C>, Messages), Fault> {
     let (nonces, _) = round1::commit(package.signing_share(), &mut RngCompat(rng));
     let own = Commitment::from_nonces(&nonces);
-    // Fails when a nonce is zero, because the identity has no encoding.
+    // Fails when a nonce is zero, because the library refuses to serialise the identity point.
     own.to_bytes()?;
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(own))?;
     Ok((Commitments { nonces }, messages))

@@ -71,7 +71,7 @@ fn from_pool(host: &impl LeaderHost, permit: &Permit, exclusions: &Exclusions) -
     (permit.subject().jobs().count() == 1).then(|| host.pool().take_as_leader(record, host.now(), usable))?
 }
 
-/// The attempt's number, and the signed promises that end the attempts before it.
+/// The attempt's number, and signers' promises never to release a partial signature in the earlier attempts.
 pub(super) struct AttemptParams<'a> {
     pub(super) attempt: Attempt,
     pub(super) abandonments: &'a [SignedMessage],
@@ -86,7 +86,7 @@ pub(super) struct AssembledSigners<Seat> {
     pub(super) presigned: Option<Presigned>,
 }
 
-/// Finds t - 1 others that admit the request and will take part.
+/// Finds t - 1 peers that admit the request and will take part. Conflicting reservations that peers report go into `budget_search`, the search for free ranges of the limit buckets.
 pub(super) async fn assemble<H: LeaderHost>(
     host: &H,
     permit: &Permit,
@@ -180,7 +180,7 @@ fn exclude_peers(
             reason if reason.is_of_the_node() => {
                 exclusions.excluded.insert(peer);
                 exclusions.note_refusal(&refusal);
-                // Prefer any other reason to "unreachable", because it better explains why there are too few signers.
+                // For a single peer, `SIGNERS` means that it is unreachable or cannot sign now. Any other reason better explains why there are too few signers.
                 if peer_error.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
                     *peer_error = Some(refusal);
                 }

@@ -17,7 +17,7 @@ use tally_ports::store::WriteBatch;
 pub(super) enum AttemptError {
     /// A peer has the result already.
     Completed(Vec<u8>),
-    /// There is an earlier attempt to look into: a peer knows of one, or this one ended after the vote.
+    /// The leader must first ask its peers how an earlier attempt ended: a peer knows of one, or this one ended after the vote.
     NeedsRecovery,
     /// A limit has too little budget left, as far as this node knows.
     BudgetExhausted(BudgetExhausted),

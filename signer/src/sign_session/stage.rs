@@ -57,7 +57,7 @@ impl Stage {
 
     /// Whether a message is for an earlier stage, this one, or a later one.
     pub(super) fn order_of(&self, message: &Message) -> Ordering {
-        // During a commit, the next kind of message is early, not out of turn.
+        // The pair is the next kind of message and whether the stage accepts it yet. During a commit it does not, so such a message is buffered.
         let at: (u8, bool) = match self {
             Self::Hello { .. } => (0, true),
             Self::Offline { .. } => (1, true),

@@ -200,7 +200,7 @@ fn fill_sorted<K: Ord>(
 }
 
 /// Returns the state of a request that a new machine must respect: its intent, completion, last attempt, and any
-/// rejection or cancellation. A request ID that it has only refused does not bind other nodes.
+/// rejection or cancellation. A request ID that this node has only refused does not bind other nodes.
 fn request_state(store: &dyn Store, row: &RequestIdRow) -> Result<Option<InheritedRequest>, Refusal> {
     let (tenant, request) = (&row.tenant, &row.request);
     let mut inherited =

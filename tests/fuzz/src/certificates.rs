@@ -47,7 +47,7 @@ const READERS: [(&str, Reader); 6] = [
     ("bundle", |b| decode_and_verify(b, |c: BundleCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))),
 ];
 
-/// These selector bytes come after that of the double-vote proof, which released examples already use.
+/// Released examples use the selector byte 6 for the double-vote proof, so the next two certificate types use 7 and 8.
 const KEY_RETIREMENT: (u8, (&str, Reader)) = (
     7,
     ("key end", |b| decode_and_verify(b, |c: RetirementCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))),
@@ -82,7 +82,7 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2.
+/// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2. The result must not depend on the order of the votes.
 fn evidence(bytes: &[u8]) -> Verdict {
     let Ok(QuorumCertificate { votes }) = QuorumCertificate::decode(bytes) else {
         return Verdict::from_message("not protobuf");

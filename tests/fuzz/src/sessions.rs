@@ -19,8 +19,7 @@ use tally_signer::session::{Failure, SessionError};
 /// The maximum number of messages fed to one session. It exceeds what any session needs, including early messages.
 const MESSAGES_MAX: usize = 16;
 
-/// The maximum number of bytes that a participant may send in a session. Answering every message with its share of a
-/// vote would exceed it.
+/// The maximum number of bytes that a participant may send in a session. It detects traffic amplification.
 const SENT_MAX_BYTES: usize = 64 * 1024;
 
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(Fixture::new);

@@ -69,7 +69,20 @@ fn strip_values(text: &str, quote: char) -> String {
     label
 }
 
-/// All fuzz targets.
+/// All fuzz targets. Those with short names take these inputs:
+///
+/// - `spec`: the parameters of an operation, as the content of an intent.
+/// - `statement`: a node's signed message.
+/// - `body`: the payload of a signed message, such as a vote or an approval.
+/// - `round`: threshold protocol messages.
+/// - `late-round`: edits to such messages in transit, which reach the later rounds.
+/// - `result`: a signing result that another node reports.
+/// - `row`: changes to a node's database.
+/// - `answer`, `refusal`: an API response or error, as a client decodes it.
+/// - `caller`: a caller's TLS certificate.
+/// - `word`: short strings, such as names and durations, and public keys.
+/// - `leaf`: an audit log entry.
+/// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
 pub const TARGETS: [Target; 38] = [
     Target { name: "intent", run: intent::intent, examples: intent::intents, dictionary: intent::DICTIONARY },
     Target { name: "spec", run: intent::spec, examples: intent::specs, dictionary: intent::DICTIONARY },

@@ -1,4 +1,4 @@
-//! A cluster of two nodes and a client, with keys that everybody knows.
+//! Fixtures shared by the fuzz targets: a cluster of two nodes and a client, with fixed test keys.
 
 use tally_domain::boot::{self, BootCert, BootCertCache};
 use tally_domain::dsse::{Envelope, SigningKey};

@@ -71,7 +71,7 @@ pub struct History {
     releases: Vec<ChargedRelease>,
 }
 
-/// The release of a partial signature for a charged request: its time, the reservation's owner and the units.
+/// The release of a partial signature for a charged request: its time, the reservation's claimant and the units.
 pub(crate) struct ChargedRelease {
     pub(crate) at: UnixMillis,
     pub(crate) claimant: Claimant,

@@ -1,4 +1,4 @@
-//! The fixed parts of a run: nodes with identities, clients with their keys, a bundle, and signed intents.
+//! A run's fixtures, called its world: nodes with identities, clients with their keys, a bundle, and signed intents.
 
 use crate::approvers::{self, DESK};
 use crate::journal::Journal;
@@ -105,7 +105,7 @@ impl World {
         Self::build(signers, witnesses, limit, false)
     }
 
-    /// A cluster whose Taproot key signs three digests of each [note](Self::note), each with a different child key.
+    /// A cluster whose Taproot key signs three digests of each message, each with a different child key.
     pub fn with_digest_lists(signers: u8) -> Self {
         Self::build(signers, 0, None, true)
     }
