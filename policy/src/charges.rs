@@ -147,7 +147,7 @@ fn activities<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Activity<
     }
 }
 
-/// Returns the movements of an opaque transaction. The value that a contract call moves is unknown even if its
+/// Returns the activities of an opaque transaction. The value that a contract call moves is unknown even if its
 /// arguments are decoded. The native coin sent with the call is known.
 fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<'a>> {
     let (to, unknown) = (&opaque.to, Outflow::Unknown { to: &opaque.to });
@@ -233,7 +233,7 @@ fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Activity
     movements.chain(tx.allowances.iter().map(|allowance| from_allowance(bundle, &tx.chain, allowance))).collect()
 }
 
-/// Returns the movement for an allowance, which counts as a payment to the spender.
+/// Returns the activity for an allowance, which counts as a payment to the spender.
 fn from_allowance<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance) -> Activity<'a> {
     let spender = &allowance.spender;
     let contract = allowance.asset.contract().unwrap_or(spender);
@@ -301,7 +301,7 @@ fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 
-/// Returns one movement's charge on a matching limit.
+/// Returns one activity's charge on a matching limit.
 fn charge_amount(limit: &Limit, activity: &Activity<'_>) -> Result<u128, OverLimit> {
     match (limit.cap, &activity.outflow) {
         (Cap::Count(_), Outflow::Cards(cards)) => Ok((*cards).into()),
@@ -340,7 +340,7 @@ fn bucket(limit: &Limit, request: &DecisionRequest<'_>, activity: &Activity<'_>)
     BucketId::of(&limit.id, &bucket_key(limit, request, activity))
 }
 
-/// The fields that a limit counts separately by, with their values for one movement.
+/// The fields that a limit counts separately by, with their values for one activity.
 fn bucket_key<'a>(
     limit: &Limit,
     request: &DecisionRequest<'a>,

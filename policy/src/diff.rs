@@ -1,11 +1,10 @@
 //! Lists the changes between two bundles, and classifies each as restrictive or permissive.
 //!
-//! Nodes run no solver, so the restrictive changes are a fixed list that they can check (S-2.3). They are adding a
-//! forbid, deleting a permit, lowering a limit, raising an approval count, removing from an allow-list and adding to a
+//! Nodes run no solver, so the restrictive changes are a fixed list that they can check (S-2.3). They include adding a forbid, deleting a permit, adding or lowering a limit, raising an approval count, removing from an allow-list and adding to a
 //! deny-list. Removing access is also restrictive: a client or one of its TLS keys or groups, an approver or admin or
 //! one of their keys, a risk provider's key or model, and a console URL or view.
 //!
-//! Every other change is permissive. So is a change that may remove a client's right to freeze or veto
+//! Any change that this module does not explicitly classify as restrictive is permissive. So is a change that may remove a client's right to freeze or veto
 //! ([`RevokedRight`]).
 //!
 //! A *view* grants a group of console users read access to requests or screens.

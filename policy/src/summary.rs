@@ -109,7 +109,7 @@ pub fn summary_digest(text: &str) -> Digest {
     TaggedHash::new("tally/v1/summary").field(text.as_bytes()).finish()
 }
 
-/// Describes the facts on one line. Amounts are exact, and in whole units (ETH rather than wei) if the bundle lists the
+/// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the bundle lists the
 /// asset.
 pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
     match facts {

@@ -88,7 +88,7 @@ impl Client {
         self.links.iter().map(|link| &*link.endpoint)
     }
 
-    /// A client that asks only the endpoint at `index`.
+    /// Returns a client that calls only the endpoint at `index`, or `None` if there is no such endpoint.
     pub fn only(&self, index: usize) -> Option<Self> {
         let links = vec![self.links.get(index)?.clone()];
         Some(Self { links, ..self.clone() })
@@ -110,7 +110,7 @@ impl Client {
     }
 
     /// A client that sends each call once to the endpoint at `index`, and waits for the answer until the call's
-    /// deadline. With [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung
+    /// deadline. By contrast, with [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung
     /// within a second.
     pub fn pinned(&self, index: usize) -> Option<Self> {
         let one = self.only(index)?.once();

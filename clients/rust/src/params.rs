@@ -301,7 +301,7 @@ impl RequestParams {
     /// Makes the intent valid for `ms` from now, to leave time for approvals.
     ///
     /// Nodes reject an intent that is valid for more than a day, or for more than ten minutes if it needs no approval.
-    /// The start of validity is backdated, so a full day is shortened to [`APPROVAL_TIME_MAX_MS`].
+    /// The backdated start counts towards that maximum, so a full day is shortened to [`APPROVAL_TIME_MAX_MS`].
     #[must_use]
     pub fn valid_for(mut self, ms: u64) -> Self {
         self.validity_ms = if ms <= APPROVED_INTENT_VALIDITY_MAX_MS { ms.min(APPROVAL_TIME_MAX_MS) } else { ms };

@@ -19,7 +19,7 @@ pub enum BadAddress {
     #[error("it must be 0x followed by 40 hex digits")]
     Prefix,
     /// A character is not a hex digit.
-    #[error("its character {position} is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
+    #[error("character {position} of the address is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
     Digit {
         /// The first invalid character.
         character: char,

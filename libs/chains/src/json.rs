@@ -88,7 +88,7 @@ fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
     if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(out + text.get(copied..).unwrap_or_default()) }
 }
 
-/// A number where it stands in JSON.
+/// A number in a JSON text, with its byte offset.
 struct NumberLiteral<'a> {
     /// Nesting depth in arrays and objects.
     depth: usize,

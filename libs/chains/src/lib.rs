@@ -14,8 +14,7 @@
 //! Transactions and messages of Bitcoin and Solana are read together with the key's addresses ([`Wallet`]), and
 //! [`assemble`] puts their signatures in.
 //!
-//! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. Content that parses but is
-//! not understood becomes [`Facts::Opaque`], which only an explicit rule can permit. Transactions with blobs (EIP-4844)
+//! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. A transaction that parses but is not understood becomes [`Facts::Opaque`], which only an explicit rule can permit. Transactions with blobs (EIP-4844)
 //! or delegations (EIP-7702), and those not bound to a chain, are rejected. A payment file is either fully understood
 //! or rejected.
 

@@ -28,7 +28,7 @@ pub struct Wallet {
 }
 
 impl Wallet {
-    /// The wallet of a key in an HSM, which is one address; `None` if neither Bitcoin nor Solana uses the key's scheme.
+    /// Builds the wallet of an HSM key, which has no child keys. Returns `None` if neither Bitcoin nor Solana uses the key's scheme.
     pub fn from_hsm_key(key: &PublicKey) -> Option<Self> {
         let scheme = match key.scheme() {
             HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,

@@ -31,7 +31,7 @@ pub const LIMITS_MAX: usize = 100;
 /// The shortest window. A quorum certificate is valid for about this long, so a shorter window would mean little.
 const WINDOW_MIN_MS: u64 = 60 * 1_000;
 
-/// The longest window: a year. Reservations are stored for as long.
+/// The longest window: a year. Nodes must store each reservation until its window has passed.
 const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 
 const ACTION_FORM: &str =

@@ -1,6 +1,6 @@
 //! `@approvals("2 of treasury, 1 of risk")`: the number of approvers required from each group.
 //!
-//! A *quorum* here counts approvers, not nodes. A *seat* is one required approval: `2 of treasury` has two seats.
+//! A *quorum* here counts approvers, not nodes. A *slot* is one required approval: `2 of treasury` has two slots.
 
 use super::groups::Groups;
 use super::parse::valid_name;
@@ -61,7 +61,7 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
 
 /// Returns the number of approvals that are still needed from each group, given those in `approved`.
 ///
-/// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to seats by
+/// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to slots by
 /// augmenting paths (Kuhn's algorithm for bipartite matching).
 pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&ApproverName>) -> Vec<Quorum> {
     let seats: Vec<&str> = quorums.iter().flat_map(|q| std::iter::repeat_n(q.group.as_str(), q.needed)).collect();
@@ -76,7 +76,7 @@ pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&
     shortfall.filter(|q| q.needed > 0).collect()
 }
 
-/// Finds a seat for the approver, reassigning others if that frees one.
+/// Finds a slot for the approver, reassigning others if that frees one.
 fn assign_seat<'a>(
     approver: &'a ApproverName,
     seats: &[&str],

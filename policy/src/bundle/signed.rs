@@ -24,7 +24,7 @@ pub enum Trust<'a> {
     Pinned(Digest),
     /// It succeeds the given bundle, whose admins have signed it.
     After(&'a Bundle),
-    /// Like `After`, and a quorum of nodes has since voted for it. They checked its validity period, which may have
+    /// It is a signed successor of the given bundle, and a quorum of nodes has since voted for it. They checked its validity period, which may have
     /// ended by now.
     Voted(&'a Bundle),
     /// This node has verified it before, and stored its digest where nobody else can write. Signatures and time are not

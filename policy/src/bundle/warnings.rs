@@ -1,4 +1,4 @@
-//! Warnings about mistakes in a bundle that nodes of version 0.1 accept silently.
+//! Collects the definite and probable mistakes in a bundle. Nodes of version 0.1 did not check for them.
 
 use crate::error::BundleError;
 use std::cell::RefCell;
@@ -7,7 +7,7 @@ use tally_domain::Edition;
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
 const WARNINGS_MAX: usize = 20;
 
-/// Collects mistakes while a bundle is read. They are errors only from edition 2 on, because nodes have bundles of
+/// Collects mistakes while a bundle is read. Definite mistakes are errors only from edition 2 on, because nodes have bundles of
 /// edition 1 on their disks and must load them.
 pub(crate) struct Warnings {
     edition: Edition,

@@ -8,7 +8,7 @@ use tally_domain::{ApproverName, ClientId};
 
 use Direction::{Permissive, Restrictive};
 
-/// Changes to approvers and their groups. Fewer approvers can approve less, so every removal is restrictive.
+/// Changes to approvers and their groups. Fewer approvers can approve less, so removing an approver, a key or a group membership is restrictive.
 pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let change = |direction, item: &str, description: String| Change::new(direction, GROUPS, item, description);
     let mut all = Vec::new();

@@ -26,7 +26,7 @@ pub(super) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> 
     parts.fold((Always, false), and).0
 }
 
-/// Whether evaluation can fail. In strict mode only arithmetic can, by overflow. An error denies the request, so
+/// Whether evaluation can fail, other than on a missing attestation. In strict mode only arithmetic can, by overflow. An error denies the request, so
 /// removing such a permit could allow more.
 pub(super) fn can_fail(ast: &Value) -> bool {
     match ast {

@@ -347,7 +347,7 @@ pub enum Problem {
         /// The annotation as written.
         approvals: String,
     },
-    /// A synced passkey where a group admits none.
+    /// /// An approver has a synced passkey, but is in a group that requires device-bound ones.
     #[error(
         "`{person}` is in `{group}`, which requires device-bound passkeys, but this one is synced; enrol a security key"
     )]
@@ -392,7 +392,7 @@ pub enum Problem {
     },
     /// A test case specifies no action, or more than one.
     #[error(
-        "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, \
+        "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, \
          `message`, `raw`, `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and \
          `reshare_key`"
     )]

@@ -81,7 +81,7 @@ fn cases_are_parsed_strictly() {
         ("\"alice\", \"bob\"", "\"eve\"", "there is no approver `eve`"),
         ("hot-usdc-day =", "hot-usdc =", "there is no limit `hot-usdc`"),
         ("rejected = [\"carol\"]", "refused = [\"carol\"]", "unknown field `refused`"),
-        ("expect = \"permit\"", "expect = \"permit\"\nraw = { bytes = 32 }", "a case must have exactly one of"),
+        ("expect = \"permit\"", "expect = \"permit\"\nraw = { bytes = 32 }", "test case must have exactly one of"),
         ("above it, somebody is asked", "a small payout, up to the last unit", "appears twice"),
         ("VELOCITY_LIMIT", "TOO_MUCH", "is not a valid reason"),
     ] {

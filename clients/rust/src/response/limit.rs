@@ -1,7 +1,7 @@
 //! The usage of velocity limits.
 //!
 //! A bucket's budget is a range of numbered *accounting units*: the asset's smallest units, such as wei, or single
-//! operations. Each request reserves a subrange, so nodes that report the same reservation are not counted twice.
+//! operations. Each request reserves a subrange, so a reservation that several nodes report is counted only once.
 
 use super::BadField;
 use std::collections::BTreeMap;

@@ -109,7 +109,7 @@ pub struct QuorumInfo {
     pub voters: u32,
     /// The number of votes needed.
     pub votes: u32,
-    /// How many of them may be faulty while limits still hold.
+    /// How many voters may be faulty while limits still hold.
     pub faulty: u32,
     /// How many more may have forgotten their votes, because they were restored from an older copy.
     pub restored: u32,
@@ -221,7 +221,7 @@ pub struct BanInfo {
 pub struct PolicyInfo {
     /// Its digest.
     pub digest: Digest,
-    /// Its number.
+    /// /// The bundle's version.
     pub version: u64,
     /// Its rules in the order of the file.
     pub rules: Vec<ActiveRule>,

@@ -111,7 +111,7 @@ pub enum RequestState {
 }
 
 impl RequestState {
-    /// Whether the state is final, so that no other node can report another.
+    /// Whether the state is final, so that there is no need to query other nodes.
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Completed(_) => true,

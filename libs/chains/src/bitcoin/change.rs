@@ -110,7 +110,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
     /// Whether a multisig output belongs to the same wallet as *all* inputs. If one matching input were enough, a
     /// cosigner could add a small coin from a wallet that they constructed. The inputs authenticate the extended keys,
-    /// because finding another key with the same grandchild is infeasible.
+    /// because finding another extended key that derives the same key at `/branch/index` is infeasible.
     fn matches_input_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
         let Some(wallet) = self.wallet_of(multisig, path)? else { return Ok(false) };
         let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);

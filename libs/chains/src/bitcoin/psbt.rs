@@ -66,8 +66,7 @@ impl<'a> Psbt<'a> {
     }
 
     /// Returns the outpoint by which velocity limits identify the transaction. Transactions that spend the same
-    /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the
-    /// smallest.
+    /// outpoint conflict, so they count as one payment. It is the one in the `REPLACED_COIN` field if set, or else the smallest, ordered by the transaction ID's serialised bytes and then by output index.
     pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
         let mut spent = self.tx.input.iter().map(|input| input.previous_output);
         let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };

@@ -18,7 +18,7 @@ use bitcoin::{Address, Script, TxOut};
 use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Payee, Payout, SelfPayment, SpendFacts, SpendTerms, TRANSFER};
 use tally_domain::{DerivationPath, ExactNetwork, Scheme};
 
-/// An ECDSA signature with a low s in DER, at its longest, and the byte of its hash type.
+/// The maximum length of a DER-encoded low-s ECDSA signature, including its sighash type byte.
 const ECDSA_BYTES: usize = 72;
 
 pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {

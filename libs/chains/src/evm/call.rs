@@ -70,7 +70,7 @@ pub(super) fn effects(tx: &CommonFields<'_>) -> Result<Effects, String> {
         true => inner_calls(contract, tx.input)?,
         false => call(contract, tx.input)?,
     };
-    // Coins sent along with a call stay with the contract: a movement of their own.
+    // Coins sent along with a call go to the contract, so they count as a separate movement.
     if !tx.value.is_zero() {
         effects.movements.insert(0, native);
     }

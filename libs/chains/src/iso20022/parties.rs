@@ -65,7 +65,7 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
     })
 }
 
-/// A bank by its number in a clearing system, which need not be named.
+/// Reads a bank's member number in a clearing system. The file may omit the name of the system.
 fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
     Fields::read(element, |clearing| {
         let code = |system: &mut Fields| match system.optional("Prtry")? {
@@ -86,7 +86,7 @@ fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<A
     })
 }
 
-/// Banks' and accounts' numbers are printed in groups.
+/// Removes the spaces that separate groups of digits in a clearing number or account number.
 fn without_spaces(number: &str) -> String {
     number.replace(' ', "")
 }

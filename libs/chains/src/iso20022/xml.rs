@@ -157,7 +157,7 @@ impl Tree {
         }
         let namespace = self.namespace(prefix)?;
         let mut element = Element {
-            // Errors repeat the name, and none of the standard is long enough to be cut.
+            // Truncate the name, because errors quote it. No ISO 20022 element name is long enough to be affected.
             name: name.get(..EXCERPT_MAX_CHARS).unwrap_or(name).to_owned(),
             line,
             attributes,
@@ -226,7 +226,7 @@ impl Tree {
         }
     }
 
-    /// The reader has checked that the name is that of the innermost open element.
+    /// Closes the innermost open element. `quick_xml` has already checked that the end tag matches it.
     fn close(&mut self) -> Result<(), Fault> {
         let Some(mut element) = self.open.pop() else { return Ok(()) };
         self.bound.truncate(self.bound_before.pop().unwrap_or_default());

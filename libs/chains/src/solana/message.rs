@@ -2,7 +2,7 @@
 //! validators make before they interpret any instruction (`solana-message`: `deserialize` and `sanitize`; SIMD-0385 for
 //! version 1).
 
-/// The first byte of a message with a version has this bit; without it, it is the number of signers.
+/// This bit is set in the first byte of a versioned message. In a legacy message, that byte is the number of signers.
 const VERSIONED: u8 = 0x80;
 
 /// Maximum transaction size including signatures: one packet (`PACKET_DATA_SIZE`), or the SIMD-0385 limit for version

@@ -167,7 +167,7 @@ impl Reader<'_> {
         Ok((u64::try_from(fee).unwrap_or(u64::MAX), price))
     }
 
-    /// Owner and mint of each token account that the transaction names and of which both are proven, by derivation.
+    /// Maps the transaction's SPL token accounts to their owner and mint. An account is included only if its address derives from that owner and mint.
     fn owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Undecoded> {
         let (mut proven, mut mints) = (BTreeMap::new(), self.mints.to_vec());
         for call in self.calls {

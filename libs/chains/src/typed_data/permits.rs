@@ -18,7 +18,7 @@ use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
 
 const ERC2612: &str = "Permit(address owner,address spender,uint256 value,uint256 nonce,uint256 deadline)";
 const DAI: &str = "Permit(address holder,address spender,uint256 nonce,uint256 expiry,bool allowed)";
-/// ERC-4494, and the positions of Uniswap.
+/// The permit for one NFT (ERC-4494), also used for Uniswap's liquidity positions.
 const NFT_PERMIT: &str = "Permit(address spender,uint256 tokenId,uint256 nonce,uint256 deadline)";
 const NFT_PERMIT_FOR_ALL: &str = "PermitForAll(address operator,bool approved,uint256 nonce,uint256 deadline)";
 const PERMIT_SINGLE: &str = "PermitSingle(PermitDetails details,address spender,uint256 sigDeadline)\

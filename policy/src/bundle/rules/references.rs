@@ -27,7 +27,7 @@ pub(crate) struct Definitions<'a> {
     pub(crate) warnings: &'a Warnings,
 }
 
-/// A literal in a rule that can never match.
+/// An error or warning about a rule, with the literal that locates it in the file.
 pub(super) struct Finding {
     /// The literal as written in the rule, without quotes.
     pub(super) literal: String,
