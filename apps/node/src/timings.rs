@@ -113,7 +113,7 @@ impl Timings {
         erase_retry: Duration::from_secs(30),
         // The work waits for an unreachable peer, a failing HSM or a client.
         epochs_retry: Duration::from_secs(3),
-        // A new key's share is tried soon after it was made.
+        // A new key's share is test-decrypted soon after it was made.
         share_trial: Duration::from_secs(5),
         // An operator may be repairing the HSM.
         share_retry: Duration::from_secs(30),
@@ -128,7 +128,7 @@ impl Timings {
         freeze_gossip: Duration::from_millis(500),
         // A reachable node answers in milliseconds.
         approval_gossip: Duration::from_secs(2),
-        // A reachable node needs less to validate a bundle.
+        // A reachable node validates a bundle in less time than this.
         bundle_gossip: Duration::from_secs(4),
         // Peers answer in milliseconds, and the client is waiting.
         key_lookup: Duration::from_millis(500),

@@ -165,7 +165,7 @@ fn check_softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Resu
 }
 
 fn check_pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
-    // Only a PIN file is checked. A file descriptor can be read just once, and a credential exists only when systemd
+    // Only a PIN file is checked. Reading a file descriptor may consume the PIN, and a credential exists only when systemd
     // starts the node.
     let Ok(source @ PinSource::File(_)) = source else { return Ok(()) };
     let read = source.read().map(drop);

@@ -25,8 +25,7 @@ pub struct WritableStore {
     pub store: Arc<SqliteStore>,
     /// The lease, if the node has replicas.
     pub ownership: Option<Arc<Ownership>>,
-    /// The HSM connection, if opening the store needed one. It is kept because a PIN from a file descriptor can be read
-    /// only once.
+    /// The HSM connection, if opening the store needed one. It is kept because a PIN from a file descriptor may be readable only once, as with a pipe.
     hsm: Option<Arc<dyn Hsm>>,
 }
 

@@ -218,7 +218,7 @@ impl SyncHost for SyncingNode<'_> {
             }
         };
         match stored {
-            // A third node has too many freezes, or has had one name assigned to two keys. That must not stall this
+            // Some other node has exceeded its freeze quota, or has caused one name to be assigned to two keys. That must not stall this
             // sync source.
             Err(refusal) if matches!(refusal.reason, Reason::Overloaded | Reason::KeyExists) => Ok(()),
             stored => stored,

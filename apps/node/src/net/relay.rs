@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 /// Maximum concurrent connections. This exceeds the limit of the owner, which closes silent connections.
 const CONNECTIONS_MAX: usize = 4_096;
 
-/// Replicas are in one or a few data centres.
+/// Timeout for connecting to the owner replica. It is short because replicas are in nearby data centres.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Relays each connection to the address that `target` finds in the latest `owner`. A change of owner closes the

@@ -1,6 +1,6 @@
 //! Converts wire types to domain types and back. Only the node uses wire types; the crates below it do not.
 //!
-//! Functions named `*_in` convert from the protobuf types, and those named `*_out` convert to them.
+//! Functions named `*_from_proto` convert from the protobuf types, and those named `*_to_proto` convert to them.
 
 mod fence;
 mod freeze;

@@ -2,7 +2,7 @@
 //! re-evaluates the policy with those. `features::sign::approved` signs a request once it has enough approvals. Card
 //! numbers are revealed, and keys retired or destroyed, only when the client repeats its request.
 //!
-//! The `owner` of a pending request is the node to which the client sent it. It is unrelated to the owner replica.
+//! A pending request's origin node (`owner` on the wire) is the node to which the client sent it.
 
 pub mod cancel;
 mod gossip;

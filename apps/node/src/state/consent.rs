@@ -2,7 +2,7 @@
 //! given while the node runs, survives restarts, and needs the same permissions as changing the store. No network call
 //! can write one.
 //!
-//! A consent's subject is a string that names what it applies to, such as `node node-3` or `repair hot node-2`.
+//! A consent's topic is a string that names what it applies to, such as `node node-3` or `repair hot node-2`.
 
 use crate::clock::now;
 use crate::config::Config;
@@ -19,7 +19,7 @@ pub const VALID_DAYS: u64 = 7;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// The file of a subject. No two subjects share one.
+/// The file that stores the consent on a topic. Each topic has its own.
 fn path(config: &Config, subject: &str) -> PathBuf {
     let escaped = |b: u8| match b {
         b' ' => "+".into(),
@@ -29,7 +29,7 @@ fn path(config: &Config, subject: &str) -> PathBuf {
     config.data_dir.join(format!("{}.accepted", subject.bytes().map(escaped).collect::<String>()))
 }
 
-/// Records a consent, in place of an earlier one on the same subject.
+/// Records a consent, in place of an earlier one on the same topic.
 ///
 /// # Errors
 /// A message for the operator.
@@ -57,14 +57,14 @@ pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> 
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The text of the consent on a subject, if there is one that has not expired.
+/// The text of the consent on a topic, if there is one that has not expired.
 pub fn read(config: &Config, subject: &str) -> Option<String> {
     let content = std::fs::read_to_string(path(config, subject)).ok()?;
     let (until, text) = content.split_once('\n')?;
     (now() < UnixMillis(until.parse().ok()?)).then(|| text.trim_end().to_owned())
 }
 
-/// Removes the consent on a subject. Returns whether there was one.
+/// Removes the consent on a topic. Returns whether there was one.
 ///
 /// # Errors
 /// A message for the operator.

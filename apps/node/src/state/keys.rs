@@ -130,7 +130,7 @@ impl Keys {
         }
     }
 
-    /// Like [`Self::unseal`], but also accepts a share restored from a backup. That suffices to make a backup or to
+    /// Like [`Self::unseal`], but returns the share without its signing setup, so it also accepts one restored from a backup. That suffices to make a backup or to
     /// deal new shares.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ const TENANT_FIELDS: [&str; 3] = ["key", "domain", "client"];
 pub struct Visibility {
     tenant: Option<Tenant>,
     auditor: bool,
-    /// Whether all clients of the cluster belong to this tenant. If so, data without a known owner counts as this
+    /// Whether all clients of the cluster belong to this tenant. If so, data without a known tenant counts as this
     /// tenant's.
     is_sole_tenant: bool,
 }
@@ -78,8 +78,7 @@ impl Visibility {
     }
 
     /// Whether the caller may see the usage of a limit bucket charged by any bundle, including the caller's own draft.
-    /// The active bundle determines the bucket's owner. If it has no such bucket, the usage belongs to an earlier,
-    /// unknown owner.
+    /// The active bundle determines the bucket's tenant. If it has no such bucket, the tenant is unknown.
     pub fn sees_usage(&self, node: &Node, named: &NamedBucket) -> bool {
         let is_same_limit = |info: &LimitSummary| {
             info.id == named.limit && info.by.iter().copied().eq(named.by.iter().map(|(field, _)| field.as_str()))
@@ -96,7 +95,7 @@ impl Visibility {
         self.sees_tenant(None)
     }
 
-    /// Whether the caller may see everything that the fields name; `None` if they name nothing that can have an owner.
+    /// Whether the caller may see everything that the fields name; `None` if they name nothing that belongs to a tenant.
     fn sees_owners<'a>(
         &self,
         fields: impl Iterator<Item = (&'a str, &'a str)>,

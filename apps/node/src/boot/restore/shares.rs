@@ -1,4 +1,4 @@
-//! Restores threshold keys. The backup directory is untrusted. The roster authenticates the quorum certificate, the
+//! Restores threshold keys. The backup directory is untrusted. The roster's node keys authenticate the quorum certificate, the
 //! certificate authenticates the key record, and the record authenticates the share.
 
 use super::{RestoreContext, RestoreReport, create_sealing_key};

@@ -1,7 +1,7 @@
 //! The operator's consent to membership changes. It is given with `tallyd --accept-node`, required before a vote, and
 //! consumed by the activation.
 //!
-//! Each consent is stored under a subject, which names what changes: `node NAME` for one roster entry, or `voting` for
+//! Each consent is stored under a topic, which names what changes: `node NAME` for one roster entry, or `voting` for
 //! the fault tolerance. An operator declares a machine gone by consenting to its removal or replacement.
 
 use crate::config::Config;
@@ -19,12 +19,12 @@ fn node_subject(node: &NodeName) -> String {
     format!("node {node}")
 }
 
-/// The name under which a subject's previous consent is stored once a newer one displaces it; see [`check`].
+/// The name under which a topic's previous consent is stored once a newer one displaces it; see [`check`].
 fn displaced_subject(subject: &str) -> String {
     format!("displaced {subject}")
 }
 
-/// The text of the operator's consent on a subject.
+/// The text of the operator's consent on a topic.
 fn consent_text(config: &Config, subject: &str) -> Option<String> {
     consent::read(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
 }

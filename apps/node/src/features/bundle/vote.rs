@@ -252,8 +252,7 @@ async fn poll(ctx: &Arc<BundleContext>, name: BundleName, query: &VoteQuery) -> 
     let mut replies = gossip::query_all(ctx, name, query).await?;
     replies.insert(ctx.name().clone(), reply(ctx, name, query).await);
     check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
-    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine that waits
-    // for a lost sync source is better than a permanently blocked bundle chain.
+    // Count lost nodes as willing, because the collecting node has already cast its only vote. A new machine may then wait for a lost sync source, but otherwise no bundle could ever be activated again.
     replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
     check_quorum(&required_consenters(before, after), &replies)
 }

@@ -1,5 +1,5 @@
 //! Registers the names of HSM keys across the cluster. The home node announces the name. Every other node assigns a
-//! name to only one key, permanently. Once a majority has signed, the home node distributes the quorum certificate.
+//! name to only one key, permanently. Once a majority has signed the key record, the home node distributes the quorum certificate.
 
 use crate::clock::now;
 use crate::features::key::KeyContext;

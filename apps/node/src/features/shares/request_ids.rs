@@ -60,8 +60,7 @@ pub fn page(ctx: &SharesContext, request: &v1::FetchKeyIdsRequest) -> Result<v1:
     Ok(page)
 }
 
-/// Returns a page of the IDs that this node knows only from peers. They name no key, so all of the tenant's are
-/// included.
+/// Returns a page of the IDs that this node knows only from peers. Their rows do not record a key, so the list covers all of the tenant's keys.
 fn synced_page(ctx: &SharesContext, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyIdsResponse, Refusal> {
     let lowest = RequestId([0; 16]);
     let (mut rows, after) = if after.is_empty() {

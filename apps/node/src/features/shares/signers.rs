@@ -84,7 +84,7 @@ fn barred(ctx: &SharesContext, entry: &KeyEntry, name: &NodeName) -> &'static st
     }
 }
 
-/// Returns the keys that can sign. Retired keys are excluded, because losing their shares does not matter.
+/// Returns the active keys. Retired keys are excluded, because losing their shares does not matter.
 pub(super) fn active(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry> {
     ctx.keys
         .all()

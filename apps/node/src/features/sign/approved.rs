@@ -1,7 +1,6 @@
 //! Signs approved requests. The node that the client asked leads; if it does not, another share-holder takes over.
 //!
-//! Here, the `owner` of a pending request is the node to which the client sent it. It is unrelated to the owner
-//! replica.
+//! A pending request's origin node is the node to which the client sent it.
 
 use crate::clock::now;
 use crate::features::sign::SignContext;

@@ -60,7 +60,7 @@ impl Checks {
         check_interruptions(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.times), key, me, peer)
     }
 
-    /// Blocks a peer until this node restarts or the key has new shares.
+    /// Blocks a peer in memory, until this node restarts or the key has new shares.
     pub fn block(&self, key: &KeyName, epoch: Epoch, peer: &NodeName, now: UnixMillis) {
         let row = InterruptedCheck { key: key.clone(), peer: peer.clone(), times: INTERRUPTIONS_MAX, last_at: now };
         self.counts.lock().insert((key.clone(), peer.clone(), epoch), row);

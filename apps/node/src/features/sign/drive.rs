@@ -1,7 +1,7 @@
 //! Drives a session state machine of `tally-signer`. Feeds it events, carries out its actions in order, and aborts it
 //! when its peers are silent for too long.
 //!
-//! A turn is one call of the state machine with one event. `mark` is the stored record that the session's oblivious
+//! A turn is one call of the state machine with one event. A check marker is the stored record that the session's oblivious
 //! transfer checks are in progress; see `pending_checks`.
 
 mod exit;

@@ -1,6 +1,6 @@
 //! Wire conversions of proposals and reports. `tally-signer` validates their content.
 //!
-//! An offer is a signer's vote, sent with its seed of the presignature (`opening`). On the wire,
+//! In signing with a presignature in one call, an offer is a signer's vote, sent with its seed of the presignature (`opening`). On the wire,
 //! `claims` are limit reservations, `in_the_way` lists conflicting ones, and `leaf` is the sender's signed audit log
 //! position.
 

@@ -1,11 +1,11 @@
-//! Manages the marks that sessions keep on disk while they run oblivious transfer (OT) checks (`tally_signer::checks`,
-//! S-3.16). A session removes its own mark, startup counts the leftover marks, and a clean shutdown leaves none.
+//! Manages the markers that sessions keep on disk while they run oblivious transfer (OT) checks (`tally_signer::checks`,
+//! S-3.16). A session removes its own marker, startup counts the leftover markers, and a clean shutdown leaves none.
 //!
-//! INVARIANT: at most one check fails per key and peer between two starts, and its mark is removed only in the write
+//! INVARIANT: at most one check fails per key and peer between two starts, and its marker is removed only in the write
 //! batch that records the failure. Counting one interruption per start therefore covers every unrecorded failure,
 //! however many sessions were open.
 //!
-//! A mark is a row in the store that says a check is in progress. Each check lets a malicious peer test one guess about
+//! A marker is a row in the store that says a check is in progress. Each check lets a malicious peer test one guess about
 //! this node's OT secret, so a crash must not hide a failed check.
 
 use crate::clock::now;
@@ -30,7 +30,7 @@ use tokio::sync::OwnedMutexGuard;
 /// Longest time that a shutdown waits for a store that does not write: half of what the systemd unit allows.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A session's mark on the disk. Dropping it removes the mark, unless one of the session's checks has failed.
+/// A session's marker on the disk. Dropping it removes the marker, unless one of the session's checks has failed.
 pub struct CheckMarker {
     ctx: Arc<SignContext>,
     id: Digest,
@@ -45,15 +45,15 @@ enum State {
     Open,
     /// A check has failed, and that is not on the disk yet.
     Failed,
-    /// A write batch has removed the mark.
+    /// A write batch has removed the marker.
     Removed,
 }
 
-/// A session's registration and inbox (`SessionHandle`), with its mark if the session runs OT checks.
+/// A session's registration and inbox (`SessionHandle`), with its marker if the session runs OT checks.
 pub struct MarkedSlot {
     /// The session's registration and inbox.
     pub slot: SessionHandle,
-    /// The mark, until the checks are over.
+    /// The marker, until the checks are over.
     pub mark: Option<CheckMarker>,
 }
 
@@ -64,12 +64,12 @@ impl From<SessionHandle> for MarkedSlot {
 }
 
 impl CheckMarker {
-    /// Creates the guard for a mark that is about to be written.
+    /// Creates the guard for a marker that is about to be written.
     ///
     /// # Errors
     /// `SIGNERS` during a shutdown.
     pub fn new(ctx: &Arc<SignContext>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
-        // Use a random ID. The leader chooses the session ID, and could reuse it to remove the mark of a failed check.
+        // Use a random ID. The leader chooses the session ID, and could reuse it to remove the marker of a failed check.
         let mut id = Digest([0; 32]);
         fresh_rng().fill_bytes(&mut id.0);
         ctx.checks.open()?;
@@ -77,7 +77,7 @@ impl CheckMarker {
         Ok(Self { ctx: ctx.clone(), id, key, epoch, peers, state: State::Open })
     }
 
-    /// The id under which the mark is stored.
+    /// The id under which the marker is stored.
     pub fn id(&self) -> Digest {
         self.id
     }
@@ -96,7 +96,7 @@ impl CheckMarker {
         allowed.map(|()| guards).map_err(SessionError::Own)
     }
 
-    /// Notes why the session ends. If a check has failed, dropping the mark no longer removes it.
+    /// Notes why the session ends. If a check has failed, dropping the marker no longer removes it.
     pub fn record_failure(&mut self, error: &SessionError) {
         let SessionError::Fault(fault) = error else { return };
         if matches!(fault, Fault::Crashed { culprit: None, .. }) {
@@ -108,7 +108,7 @@ impl CheckMarker {
         }
     }
 
-    /// Records that a durable write batch has removed the mark.
+    /// Records that a durable write batch has removed the marker.
     pub fn set_removed(mut self) {
         self.state = State::Removed;
     }
@@ -118,13 +118,13 @@ impl Drop for CheckMarker {
     fn drop(&mut self) {
         match self.state {
             State::Removed => self.ctx.checks.close(),
-            // The session stays open, so that a shutdown leaves the mark for the next start to count.
+            // The session stays open, so that a shutdown leaves the marker for the next start to count.
             State::Failed => {}
             State::Open => {
                 let Ok(runtime) = Handle::try_current() else { return };
                 let (ctx, session) = (self.ctx.clone(), self.id);
                 runtime.spawn(async move {
-                    // If this write fails, the shutdown removes the mark.
+                    // If this write fails, the shutdown removes the marker.
                     drop(
                         commit(
                             &ctx,
@@ -139,10 +139,10 @@ impl Drop for CheckMarker {
     }
 }
 
-/// Commits a write batch together with the removal of the session's mark, if it has one.
+/// Commits a write batch together with the removal of the session's marker, if it has one.
 ///
 /// # Errors
-/// As [`commit`]. The session then keeps its mark.
+/// As [`commit`]. The session then keeps its marker.
 pub async fn commit_and_remove(
     ctx: &SignContext,
     mut batch: WriteBatch,
@@ -163,7 +163,7 @@ pub async fn drain_after(stop: impl Future<Output = ()>, ctx: Arc<SignContext>) 
     }
     let drained = async {
         ctx.checks.all_closed().await;
-        // No check has an unwritten failure now, so any mark that is left is one whose removal has failed.
+        // No check has an unwritten failure now, so any marker that is left is one whose removal has failed.
         let left = ctx.store.pending_checks()?.into_iter();
         let writes: Vec<_> = left.map(|mark| Write::CheckDone { session: mark.session }).collect();
         if writes.is_empty() { Ok(()) } else { commit(&ctx, WriteBatch { writes, log_entries: Vec::new() }).await }
@@ -173,7 +173,7 @@ pub async fn drain_after(stop: impl Future<Output = ()>, ctx: Arc<SignContext>) 
     }
 }
 
-/// Counts one interruption for each key and peer that has a mark, and logs it. A replica that takes over does the same.
+/// Counts one interruption for each key and peer that has a marker, and logs it. A replica that takes over does the same.
 ///
 /// # Errors
 /// [`StoreError`]. The node must not serve then.

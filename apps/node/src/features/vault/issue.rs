@@ -19,7 +19,7 @@ use tally_tokenization::format::GenerateError;
 use tally_tokenization::plaintext::contains_pan;
 
 /// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
-/// generated again. At most half of all card tokens can be in use, and then one card in 64 needs more than six
+/// generated again. At most half of the possible card tokens may be in use. Even then, only one card in 64 needs more than six
 /// attempts.
 const ROUNDS_MAX: u32 = 16;
 

@@ -15,8 +15,7 @@ use tokio::sync::oneshot;
 /// Clients that call within this time of each other count as sharing the node.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
-/// Allowed wait time of bursts, as a percentage of their run time, while clients share the node. It is 10% with one
-/// signature at a time. It is 50% with three concurrent signatures per processor, which keeps the processors 90% busy.
+/// Allowed wait time of bursts, as a percentage of their run time, while clients share the node. For comparison, the wait is 10% with one signature at a time, and 50% with three concurrent signatures per processor, which keeps the processors 90% busy.
 const SHARED_WAIT_MAX: u32 = 50;
 
 /// All slots of a node.

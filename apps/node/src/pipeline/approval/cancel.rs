@@ -68,7 +68,7 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     Ok(name)
 }
 
-/// The answers of the deciders: the nodes that could release a part of the result.
+/// The answers of the executing nodes, which are those that could release a part of the result.
 struct ResponseCounts {
     deciders: usize,
     needed: usize,
@@ -226,7 +226,7 @@ async fn deciders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(V
     Ok((all, needed))
 }
 
-/// As `deciders`, for a request that uses a key.
+/// As [`deciders`], for a request that uses a key.
 async fn key_holders(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     if let Some(entry) = ctx.hsm_keys.get(&cancellation.key) {
         let is_same_tenant = entry.record.tenant == cancellation.tenant;

@@ -56,20 +56,20 @@ table! {
     CALLS_LIMIT = gauge("tally_calls_limit", &[], "Current limit on concurrent calls that need protocol rounds or the HSM. It adapts to processor load.");
     SHED = counter("tally_calls_shed_total", &["caller"], "Calls from clients and from peers that were rejected because of overload.");
     CONNECTIONS = gauge("tally_connections", &[], "Connections whose caller has been identified.");
-    CONNECTIONS_SHED = counter("tally_connections_shed_total", &["why"], "Connections closed because a connection limit was reached.");
-    STAGE_SECONDS = seconds("tally_stage_seconds", &["session", "stage"], "Duration of each stage of signing and key generation.");
+    CONNECTIONS_SHED = counter("tally_connections_shed_total", &["why"], "Connections closed because a limit was reached: on unfinished `handshakes`, on one `caller`, or on all `clients`.");
+    STAGE_SECONDS = seconds("tally_stage_seconds", &["session", "stage"], "Duration of each protocol stage, such as `vote`. The session is `sign`, `presign`, `key` (key generation) or `shares` (refresh, repair or reshare).");
     COMMIT_SECONDS = seconds("tally_commit_seconds", &[], "Time to make a write batch durable, including the wait for the writer.");
     SIGNATURES = counter("tally_signatures_total", &["part"], "Signatures that this node led (`led`), took part in (`took`) or was notified of (`heard`).");
     LAST_SIGNATURE = gauge("tally_last_signature_timestamp_seconds", &[], "Time at which this node last learned of a new signature. 0 if there was none since its start or in the \
          8,192 audit log entries before it.");
-    REFUSALS = counter("tally_refusals_total", &["reason", "rule", "from"], "Requests denied after a decision, by reason and by the deciding rule or limit.");
+    REFUSALS = counter("tally_refusals_total", &["reason", "rule", "from"], "Requests denied after their intent was verified, by reason, by the deciding rule or limit if any, and by sender (`client` or `peer`).");
     SESSION_FAILURES = counter("tally_session_failures_total", &["session", "reason"], "Sessions that ended without a result.");
     BLAME = counter("tally_blame_total", &["peer"], "Failed sessions that this node attributes to the peer.");
     MISSING = counter("tally_missing_total", &["peer"], "Sessions that ended because the peer was silent or unreachable.");
     SESSIONS = gauge("tally_sessions", &[], "Sessions with protocol rounds still pending.");
     PRESIGNATURES = gauge("tally_presignatures", &["leader"], "Presignatures in memory, for requests led by this `node` or by a `peer`.");
     PRESIGNATURES_WANTED = gauge("tally_presignatures_wanted", &[], "Target number of presignatures for requests that this node leads, based on recent demand.");
-    ROUNDS = gauge("tally_rounds_pending", &["session", "stage"], "Sessions by the stage whose round is pending.");
+    ROUNDS = gauge("tally_rounds_pending", &["session", "stage"], "Sessions in progress, by protocol and current stage.");
     REQUESTS = gauge("tally_requests_inflight", &[], "Requests in progress.");
     PENDING_APPROVAL = gauge("tally_requests_waiting_for_persons", &[], "Requests that are pending approval.");
     PEER_UP = gauge("tally_peer_reachable", &["peer"], "1 if the last call to the peer succeeded.");
@@ -83,11 +83,11 @@ table! {
     FREEZES = gauge("tally_freezes", &[], "Freezes in force at this node.");
     KEYS = gauge("tally_keys", &[], "Keys known to this node.");
     KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by available signers: `all` share \
-         holders, enough with some to `spare`, the `last` that suffice, or `none` (the key cannot sign).");
+         holders, or else `spare` (more than the threshold), `last` (exactly the threshold) or `none` (too few to sign).");
     SHARES_LOST = gauge("tally_shares_lost", &["node"], "Key shares that a node reports as lost.");
     BACKUPS_MISSING = gauge("tally_backups_missing", &[], "Shares and keys of this node that need a backup and have none.");
-    HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Length of the period for which changes to KEKs and cards may be missing from the HSM key backup.");
-    HSM_BACKUP_OUTDATED = gauge("tally_home_backup_outdated", &[], "1 while backup pages of cards are being rewritten and may still contain deleted cards.");
+    HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Time since the backup of HSM keys, KEKs and cards was last up to date, or since the node started if that is shorter.");
+    HSM_BACKUP_OUTDATED = gauge("tally_home_backup_outdated", &[], "1 while card backup files are being rewritten and may still contain deleted cards.");
     BACKUPS_OLD = gauge("tally_backups_old", &[], "Backups that the node no longer needs and that have not been destroyed.");
     BACKUP_FAULTS = gauge("tally_backup_faults", &[], "Faults of the backup directory, and unreadable files in it.");
     RECOVERY_KEY_SHARED = gauge("tally_recovery_key_shared", &[], "Peers that have the same recovery key as this node.");
@@ -99,7 +99,7 @@ table! {
     LOG_ENTRIES = gauge("tally_log_leaves", &[], "Number of audit log entries.");
     LOG_GROWTH = counter("tally_log_leaves_total", &[], "Number of audit log entries, as a counter for computing rates.");
     BUNDLE = gauge("tally_bundle_version", &[], "Version of the active policy bundle.");
-    BUNDLE_EXPIRY = gauge("tally_bundle_end_timestamp_seconds", &[], "Expiry time of the active policy bundle. 0 if it does not expire.");
+    BUNDLE_EXPIRY = gauge("tally_bundle_end_timestamp_seconds", &[], "Expiry time of the active policy bundle. 0 for an unsigned development bundle, which does not expire.");
     HSM_UP = gauge("tally_hsm_up", &["token"], "1 if the HSM signed successfully when it was tested.");
     HSM_QUEUED = gauge("tally_hsm_queued", &["token"], "HSM operations that are waiting for a worker.");
     HSM_HUNG = gauge("tally_hsm_hung", &["token"], "Workers stuck in a call to the PKCS#11 module.");
@@ -112,7 +112,7 @@ table! {
     SINK_BEHIND = gauge("tally_sink_behind_leaves", &["sink"], "Audit log entries that have not yet been processed for the sink.");
     SINK_LAG = gauge("tally_sink_lag_seconds", &["sink"], "Age of the oldest event that the sink has not acknowledged.");
     SINK_PAUSED = gauge("tally_sink_paused", &["sink"], "1 if delivery to the sink is paused until the next reload.");
-    BACKGROUND_ROUNDS = counter("tally_background_rounds_total", &["task"], "Rounds that a background task has completed. If the counter stops growing, the task is stuck.");
+    BACKGROUND_ROUNDS = counter("tally_background_rounds_total", &["task"], "Iterations that a background task has completed. If the counter stops growing, the task is stuck.");
     RELOAD_FAILED = gauge("tally_reload_failed", &[], "1 if the last reload was rejected and the previous settings remain in use.");
 }
 

@@ -14,7 +14,7 @@ const PAGE_BYTES: usize = 4_096;
 #[repr(align(4096))]
 struct Page([u8; PAGE_BYTES]);
 
-/// A data key in locked memory; wiped, and then unlocked, when it is dropped.
+/// A data key in locked memory; wiped when it is dropped. The page is then unlocked, unless the whole process's memory is locked and must stay so.
 pub struct LockedKey(Box<Page>);
 
 impl LockedKey {
